@@ -7,15 +7,14 @@ use crate::actors::coordinator::RebalanceCoordinator;
 use crate::actors::fetcher_manager::FetcherManager;
 use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::OffsetCommitter;
-#[cfg(feature = "share")]
-use crate::actors::share::{ShareFetcher, ShareSession, ShareStream};
 use crate::actors::stream_queue::StreamQueue;
 use crate::actors::zk_session::ZkSession;
 use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
-use crate::system::consumer_system::children::{
+use crate::system::consumer_system::kind::MemberKind;
+use crate::system::consumer_system::parts::names::{
     COMMITTER, COORDINATOR, DIRECT_WRITER, FETCHERS, GROUP_READER, GROUP_SESSION, LETTERS, METADATA, SESSION,
-    STREAM, WRITER,
+    STREAM, SYSTEM, WRITER,
 };
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, ShutdownOutcome};
 use crate::system::group_view::GroupReader;
@@ -110,9 +109,6 @@ crashes!(
     StreamQueue
 );
 
-#[cfg(feature = "share")]
-crashes!(ShareSession, ShareFetcher, ShareStream);
-
 #[doc(hidden)]
 impl Handler<CrashChild> for ConsumerSystem {
     type Result = ();
@@ -148,39 +144,80 @@ impl Handler<CrashFetchers> for FetcherManager {
 impl ConsumerSystem {
     /// Makes the actors with the name `child` panic. An unknown name has no effect.
     fn crash(&self, child: &str) {
-        #[cfg(feature = "share")]
-        self.crash_in_share_groups(child);
+        let writing = &self.parts.writing;
 
-        match child {
-            SESSION => self.parts.session.do_send(Crash),
-            GROUP_SESSION => self.parts.group_session.do_send(Crash),
-            METADATA => self.parts.metadata.do_send(Crash),
-            COORDINATOR => self.parts.coordinator.do_send(Crash),
-            FETCHERS => self.parts.fetchers.do_send(Crash),
-            COMMITTER => self.parts.committer.do_send(Crash),
-            WRITER | LETTERS => self.parts.writer.do_send(Crash),
-            DIRECT_WRITER => {
-                if let Some(writer) = self.parts.direct_writer() {
-                    writer.do_send(Crash);
+        match (child, &*self.kind) {
+            (SYSTEM, _) => panic!("the consumer system was told to panic"),
+            (WRITER | LETTERS, _) => writing.setup.slot.do_send(Crash),
+            (DIRECT_WRITER, _) => {
+                if let Some(writer) = &writing.direct {
+                    writer.slot.do_send(Crash);
                 }
             }
-            GROUP_READER => self.parts.group_reader.do_send(Crash),
-            "consumer-system" => panic!("the consumer system was told to panic"),
-            ALL_FETCHERS => self.parts.fetchers.do_send(CrashFetchers),
-            _ => {
-                for stream in self.parts.streams.all() {
+            (GROUP_READER, _) => self.parts.group_reader.do_send(Crash),
+            (SESSION, MemberKind::Claiming(claiming)) => claiming.session.do_send(Crash),
+            (GROUP_SESSION, MemberKind::Claiming(claiming)) => claiming.group_session.do_send(Crash),
+            (METADATA, MemberKind::Claiming(claiming)) => claiming.metadata.do_send(Crash),
+            (COORDINATOR, MemberKind::Claiming(claiming)) => claiming.coordinator.do_send(Crash),
+            (FETCHERS, MemberKind::Claiming(claiming)) => claiming.fetchers.do_send(Crash),
+            (ALL_FETCHERS, MemberKind::Claiming(claiming)) => claiming.fetchers.do_send(CrashFetchers),
+            (COMMITTER, MemberKind::Claiming(claiming)) => claiming.committer.do_send(Crash),
+            (_, MemberKind::Claiming(claiming)) => {
+                for stream in claiming.streams.all() {
                     if child.strip_prefix(STREAM) == Some(&stream.name) {
                         stream.queue.do_send(Crash);
                     }
                 }
             }
+            #[cfg(feature = "share")]
+            (_, MemberKind::Sharing(sharing)) => share_groups::crash(sharing, child),
         }
     }
 
-    #[cfg(feature = "share")]
-    fn crash_in_share_groups(&self, child: &str) {
-        let Some(sharing) = &self.parts.sharing else { return };
+    /// Ends all children without cleanup. Fetchers end with their manager, and handlers with their streams.
+    fn vanish(&self) {
+        let parts = &self.parts;
 
+        for partition in &parts.registry.all() {
+            partition.gate.close();
+        }
+
+        match &*self.kind {
+            MemberKind::Claiming(claiming) => {
+                claiming.session.do_send(Vanish);
+                claiming.group_session.do_send(Vanish);
+                claiming.metadata.do_send(Vanish);
+                claiming.coordinator.do_send(Vanish);
+                claiming.fetchers.do_send(Vanish);
+                claiming.committer.do_send(Vanish);
+            }
+            #[cfg(feature = "share")]
+            MemberKind::Sharing(sharing) => sharing.end(),
+        }
+
+        parts.writing.setup.slot.do_send(Vanish);
+        if let Some(writer) = &parts.writing.direct {
+            writer.slot.do_send(Vanish);
+        }
+        parts.group_reader.do_send(Vanish);
+
+        for stream in parts.streams.all() {
+            stream.queue.do_send(Vanish);
+            stream.queue.clear();
+        }
+    }
+}
+
+#[cfg(feature = "share")]
+mod share_groups {
+    use super::{ALL_FETCHERS, Crash, Handler, STREAM, Vanish};
+    use crate::actors::share::{ShareFetcher, ShareSession, ShareStream};
+    use crate::system::consumer_system::sharing::Sharing;
+    use actix::ActorContext as _;
+
+    crashes!(ShareSession, ShareFetcher, ShareStream);
+
+    pub(super) fn crash(sharing: &Sharing, child: &str) {
         for share in &sharing.shares {
             if child == share.session_name() {
                 share.session.do_send(Crash);
@@ -198,36 +235,6 @@ impl ConsumerSystem {
                     actor.do_send(Crash);
                 }
             }
-        }
-    }
-
-    /// Ends all children without cleanup. Fetchers end with their manager, and handlers with their streams.
-    fn vanish(&self) {
-        let parts = &self.parts;
-
-        for partition in &parts.registry.all() {
-            partition.gate.close();
-        }
-        #[cfg(feature = "share")]
-        if let Some(sharing) = &parts.sharing {
-            sharing.end();
-        }
-
-        parts.session.do_send(Vanish);
-        parts.group_session.do_send(Vanish);
-        parts.metadata.do_send(Vanish);
-        parts.coordinator.do_send(Vanish);
-        parts.fetchers.do_send(Vanish);
-        parts.committer.do_send(Vanish);
-        parts.writer.do_send(Vanish);
-        if let Some(writer) = parts.direct_writer() {
-            writer.do_send(Vanish);
-        }
-        parts.group_reader.do_send(Vanish);
-
-        for stream in parts.streams.all() {
-            stream.queue.do_send(Vanish);
-            stream.queue.clear();
         }
     }
 }

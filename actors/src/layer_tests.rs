@@ -162,37 +162,57 @@ fn each_part_of_a_partition_is_used_only_by_the_actors_that_need_it() {
     assert_eq!(users_of(".commits.set_in_"), "offset_committer");
 }
 
-/// The direction of imports inside `actors::stream_queue`.
-mod stream_queue {
+/// The direction of imports inside the largest modules.
+mod folders {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    const FOLDER: &str = "src/actors/stream_queue";
-    const ROOT: &str = "crate::actors::stream_queue";
+    /// A folder whose `mod.rs` declares an actor.
+    struct Folder {
+        /// The module's path, from `crate`.
+        root: &'static str,
+        /// The parts, from the bottom. A part may import only those before it. What the folder's `mod.rs`
+        /// declares belongs to the last part.
+        order: &'static str,
+        /// The only exception to the order: any part may name the actor, because actix types an address, a
+        /// context and a message's handler by it.
+        actor: &'static str,
+    }
 
-    /// The parts, from the bottom. A part may import only those before it. `delivery` alone stands for its
-    /// `mod.rs`. What `stream_queue/mod.rs` declares belongs to `queue`, which implements that file's actor.
-    const ORDER: &str = "
-        errors shared_actor telemetry doubt mode handling turns failure
-        delivery delivery::cancelling delivery::outbound delivery::commit_after delivery::handler
-        delivery::reader delivery::parts delivery::in_flight delivery::sequential delivery::concurrent
-        delivery::gathering delivery::partition_actors delivery::pull delivery::supervised delivery::factory
-        queue";
+    /// `delivery` alone stands for its `mod.rs`.
+    const STREAM_QUEUE: Folder = Folder {
+        root: "crate::actors::stream_queue",
+        order: "
+            errors shared_actor telemetry doubt mode handling turns failure
+            delivery delivery::cancelling delivery::outbound delivery::commit_after delivery::handler
+            delivery::reader delivery::parts delivery::in_flight delivery::sequential delivery::concurrent
+            delivery::gathering delivery::partition_actors delivery::pull delivery::supervised
+            delivery::factory queue",
+        actor: "StreamQueue",
+    };
 
-    /// The only exception to the order. Consumers send messages to their stream, and actix types an address
-    /// by its actor. So any part may name the actor, but only as the parameter of one of [`ADDRESSES`].
-    const ACTOR: &str = "StreamQueue";
+    const CONSUMER_SYSTEM: Folder = Folder {
+        root: "crate::system::consumer_system",
+        order: "
+            error status life parts claiming sharing kind recovery monitor children control catching_up
+            start",
+        actor: "ConsumerSystem",
+    };
+
+    const FOLDERS: [&Folder; 2] = [&STREAM_QUEUE, &CONSUMER_SYSTEM];
+
+    /// Consumers send messages to their stream, so they may name its actor as the parameter of these.
     const ADDRESSES: [&str; 3] = ["Address", "WeakAddress", "Slot"];
 
     /// The production code of one file, without its comment lines.
-    struct Source {
+    struct SourceFile {
         /// The module's path, from `crate`.
         module: String,
         /// Words, `::`, and single punctuation marks.
         tokens: Vec<String>,
     }
 
-    impl Source {
+    impl SourceFile {
         fn new(module: &str, text: &str) -> Self {
             let lines = text.lines().map(str::trim).take_while(|line| *line != "mod tests {");
 
@@ -212,14 +232,6 @@ mod stream_queue {
             Self { module: module.to_owned(), tokens }
         }
 
-        fn read(file: &Path) -> Self {
-            let relative = file.strip_prefix(FOLDER).unwrap().with_extension("");
-            let names = relative.iter().map(|name| name.to_str().unwrap()).filter(|name| *name != "mod");
-            let module = Vec::from_iter([ROOT].into_iter().chain(names)).join("::");
-
-            Self::new(&module, &fs::read_to_string(file).unwrap())
-        }
-
         /// The absolute paths of all imports, and of each `crate::` or `super::` elsewhere in the code.
         fn paths(&self) -> Vec<String> {
             let mut paths = Vec::new();
@@ -237,25 +249,8 @@ mod stream_queue {
             paths
         }
 
-        /// The paths that lead to a higher part, also through a re-export of `stream_queue/mod.rs`.
-        fn upward_paths(&self) -> Vec<String> {
-            let exports = Self::read(&Path::new(FOLDER).join("mod.rs")).paths();
-            let is_upward = |path: &String| {
-                let Some(inner) = path.strip_prefix(ROOT) else { return false };
-                let name = inner.split("::").nth(1);
-                let export = exports.iter().find(|export| export.rsplit("::").next() == name);
-
-                // These would bring every driver into scope.
-                let is_whole_delivery = ["::delivery", "::delivery::*"].contains(&inner);
-                let is_higher = rank(export.unwrap_or(path)) > rank(&self.module);
-                is_whole_delivery || (is_higher && inner != format!("::{ACTOR}"))
-            };
-
-            self.paths().into_iter().filter(is_upward).collect()
-        }
-
         /// Whether the code names the actor other than in an import or an address, as an `impl` does.
-        fn uses_actor(&self) -> bool {
+        fn uses_actor(&self, actor: &str) -> bool {
             let mut is_in_import = false;
 
             for window in self.tokens.windows(3) {
@@ -266,7 +261,7 @@ mod stream_queue {
                 }
 
                 let is_address = ADDRESSES.contains(&window[0].as_str()) && window[1] == "<";
-                if window[2] == ACTOR && !is_in_import && !is_address {
+                if window[2] == actor && !is_in_import && !is_address {
                     return true;
                 }
             }
@@ -303,13 +298,51 @@ mod stream_queue {
         rest
     }
 
-    /// The place in [`ORDER`] of the part that contains `path`. `None` outside `stream_queue`.
-    fn rank(path: &str) -> Option<usize> {
-        let inner = format!("{}::", path.strip_prefix(ROOT)?);
-        let parts = Vec::from_iter(ORDER.split_whitespace());
+    impl Folder {
+        fn path(&self) -> PathBuf {
+            self.root.replace("crate::", "src/").replace("::", "/").into()
+        }
 
-        let listed = parts.iter().rposition(|part| inner.starts_with(&format!("::{part}::")));
-        Some(listed.unwrap_or(parts.len() - 1))
+        fn read(&self, file: &Path) -> SourceFile {
+            let relative = file.strip_prefix(self.path()).unwrap().with_extension("");
+            let names = relative.iter().map(|name| name.to_str().unwrap()).filter(|name| *name != "mod");
+            let module = Vec::from_iter([self.root].into_iter().chain(names)).join("::");
+
+            SourceFile::new(&module, &fs::read_to_string(file).unwrap())
+        }
+
+        fn sources(&self) -> impl Iterator<Item = SourceFile> {
+            let is_production = |file: &PathBuf| {
+                file.extension().is_some_and(|extension| extension == "rs") && !file.ends_with("tests.rs")
+            };
+            files(self.path()).into_iter().filter(is_production).map(|file| self.read(&file))
+        }
+
+        /// The place in the order of the part that contains `path`. `None` outside the folder.
+        fn rank(&self, path: &str) -> Option<usize> {
+            let inner = format!("{}::", path.strip_prefix(self.root)?);
+            let parts = Vec::from_iter(self.order.split_whitespace());
+
+            let listed = parts.iter().rposition(|part| inner.starts_with(&format!("::{part}::")));
+            Some(listed.unwrap_or(parts.len() - 1))
+        }
+
+        /// The paths that lead to a higher part, also through a re-export of the folder's `mod.rs`.
+        fn upward_paths(&self, source: &SourceFile) -> Vec<String> {
+            let exports = self.read(&self.path().join("mod.rs")).paths();
+            let is_upward = |path: &String| {
+                let Some(inner) = path.strip_prefix(self.root) else { return false };
+                let name = inner.split("::").nth(1);
+                let export = exports.iter().find(|export| export.rsplit("::").next() == name);
+
+                // These would bring every driver into scope.
+                let is_whole_delivery = ["::delivery", "::delivery::*"].contains(&inner);
+                let is_higher = self.rank(export.unwrap_or(path)) > self.rank(&source.module);
+                is_whole_delivery || (is_higher && inner != format!("::{}", self.actor))
+            };
+
+            source.paths().into_iter().filter(is_upward).collect()
+        }
     }
 
     fn files(path: PathBuf) -> Vec<PathBuf> {
@@ -319,42 +352,44 @@ mod stream_queue {
         }
     }
 
-    fn sources() -> impl Iterator<Item = Source> {
-        let is_production = |file: &PathBuf| {
-            file.extension().is_some_and(|extension| extension == "rs") && !file.ends_with("tests.rs")
-        };
-        files(FOLDER.into()).into_iter().filter(is_production).map(|file| Source::read(&file))
-    }
-
     #[test]
     fn every_part_has_a_rank() {
-        for source in sources() {
-            let Some(inner) = source.module.strip_prefix(&format!("{ROOT}::")) else { continue };
-            let depth = if inner.starts_with("delivery::") { 2 } else { 1 };
-            let part = Vec::from_iter(inner.split("::").take(depth)).join("::");
+        for folder in FOLDERS {
+            for source in folder.sources() {
+                let Some(inner) = source.module.strip_prefix(&format!("{}::", folder.root)) else { continue };
+                let depth = if inner.starts_with("delivery::") { 2 } else { 1 };
+                let part = Vec::from_iter(inner.split("::").take(depth)).join("::");
 
-            assert!(ORDER.split_whitespace().any(|listed| listed == part), "add {part} to ORDER");
+                let is_listed = folder.order.split_whitespace().any(|listed| listed == part);
+                assert!(is_listed, "add {part} to the order of {}", folder.root);
+            }
         }
     }
 
     #[test]
     fn parts_import_only_downwards() {
-        for source in sources() {
-            let upward = source.upward_paths();
-            assert!(upward.is_empty(), "{} must not import {upward:?}", source.module);
+        for folder in FOLDERS {
+            for source in folder.sources() {
+                let upward = folder.upward_paths(&source);
+                assert!(upward.is_empty(), "{} must not import {upward:?}", source.module);
+            }
         }
     }
 
     #[test]
     fn only_the_queue_knows_more_of_the_actor_than_its_address() {
-        for source in sources().filter(|source| rank(&source.module) < rank(ROOT)) {
-            assert!(!source.uses_actor(), "{} may name {ACTOR} only in an address", source.module);
+        let Folder { root, actor, .. } = STREAM_QUEUE;
+        let is_below_queue =
+            |source: &SourceFile| STREAM_QUEUE.rank(&source.module) < STREAM_QUEUE.rank(root);
+
+        for source in STREAM_QUEUE.sources().filter(is_below_queue) {
+            assert!(!source.uses_actor(actor), "{} may name {actor} only in an address", source.module);
         }
     }
 
     #[test]
     fn an_upward_import_is_found_in_each_spelling() {
-        let in_reader = |code| Source::new(&format!("{ROOT}::delivery::reader"), code);
+        let in_reader = |code| SourceFile::new(&format!("{}::delivery::reader", STREAM_QUEUE.root), code);
 
         for code in [
             "use super::factory::HandlerFactory;",
@@ -365,8 +400,15 @@ mod stream_queue {
             "use crate::actors::stream_queue::{Credit, Handling, HandlerFactory, StreamQueue};",
             "let queues: crate::actors::stream_queue::queue::queues::Queues;",
         ] {
-            assert_eq!(in_reader(code).upward_paths().len(), 1, "{code}");
+            assert_eq!(STREAM_QUEUE.upward_paths(&in_reader(code)).len(), 1, "{code}");
         }
-        assert!(in_reader("use super::super::StreamQueue; impl StreamQueue {}").uses_actor());
+        assert!(in_reader("use super::super::StreamQueue; impl StreamQueue {}").uses_actor("StreamQueue"));
+
+        let code = "use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts, Status};";
+        let in_monitor = SourceFile::new(&format!("{}::monitor::lag", CONSUMER_SYSTEM.root), code);
+        assert_eq!(
+            CONSUMER_SYSTEM.upward_paths(&in_monitor),
+            ["crate::system::consumer_system::ConsumerHandle"]
+        );
     }
 }

@@ -199,7 +199,7 @@ async fn member_for(
 
     let mut owners = Vec::new();
     for member in &members {
-        owners.extend(member.local_owner(partition).await);
+        owners.extend(member.owner_of(partition));
     }
     // The dashboard may have both an added member and the one that it was added to.
     owners.dedup_by(|one, other| one.address() == other.address());

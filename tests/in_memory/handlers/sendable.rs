@@ -78,7 +78,6 @@ mod calls {
             member.resume([orders(0)]);
             member.pause_topic("orders");
             member.resume_topic("orders");
-            member.local_owner(&orders(0));
             member.act(orders(0), Action::Pause);
             member.blocking_record(orders(0), 1);
             member.ask_key::<Idle>("orders", "key").send(any::<Flush>());

@@ -317,3 +317,29 @@ fn a_record_that_succeeds_while_its_skip_waits_is_not_given_up() {
         });
     }
 }
+
+#[test]
+fn an_action_and_a_skip_reach_the_added_member_that_owns_the_partition() {
+    run(async |cluster| {
+        cluster.create_topic("more", 1);
+        cluster.create_topic("most", 1);
+        let most = TopicPartition::new("most", 0);
+        cluster.brokers().append(&most, &["0", "1"]);
+
+        let (first, _orders) = pull(cluster, &[]).await;
+        let (second, _more) = pull_from(first.subscribe(), "more").await;
+        let (third, mut stream) = pull_from(second.subscribe(), "most").await;
+        assert_eq!(next(&mut stream).await, "0");
+
+        first.act(most.clone(), Click::Pause).await.unwrap();
+        assert_eq!(halted(&third).await.reason, "paused");
+        first.act(most.clone(), Click::Resume).await.unwrap();
+
+        first.skip("most", 0, 0).await.unwrap();
+        assert_eq!(next(&mut stream).await, "1");
+
+        third.shutdown().await;
+        assert!(matches!(first.act(most, Click::Pause).await, Err(ActionError::NotOwned)));
+        first.shutdown().await;
+    });
+}

@@ -9,18 +9,30 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use actix::{Addr, ArbiterHandle, System};
+use actix::{Addr, ArbiterHandle, Message, System};
 use kafka_troupe_proto::TopicPartition;
 use tokio::sync::watch;
 
-use super::start::first_join::JoinError;
+use super::ConsumerSystem;
+use super::error::JoinError;
 use super::status::Addition;
-use super::{ConsumerSystem, Shutdown};
 use crate::actors::stream_queue::{ServedMember, Stop, Streams, Supervision};
 use crate::base::deadline::Deadline;
 use crate::base::sync::lock;
 use crate::system::application::{Application, ApplicationId, Member};
 use crate::system::threads::{Thread, has_ended};
+
+/// Starts a shutdown, and replies as soon as it has begun. A second message can only bring the deadline
+/// forward. Use [`ConsumerHandle::shutdown`](super::ConsumerHandle::shutdown) to wait for completion.
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "()")]
+pub struct Shutdown {
+    /// The time limit, as in [`ConsumerHandle::shutdown_within`](super::ConsumerHandle::shutdown_within).
+    /// With `None`, each step has its usual timeout.
+    pub within: Option<Duration>,
+    /// The reason to log.
+    pub why: &'static str,
+}
 
 /// The result of a member's shutdown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -283,8 +295,6 @@ pub(super) struct RuntimeGuard {
     pub(super) application: ApplicationId,
     /// Disconnects when the control thread ends.
     pub(super) control_alive: Receiver<()>,
-    /// `troupe.shutdown.timeout.ms`.
-    pub(super) limit: Duration,
     /// The member's own `System`, where the application has none.
     pub(super) host: Option<System>,
 }
@@ -346,10 +356,10 @@ impl Drop for RuntimeGuard {
         }
 
         // the margin lets the threads end after the shutdown
-        let until = Instant::now() + self.limit + EXIT_MARGIN;
+        let until = Instant::now() + self.life.limit + EXIT_MARGIN;
         if !has_ended(&self.control_alive, until) {
             tracing::error!(
-                limit = ?self.limit,
+                limit = ?self.life.limit,
                 why = "troupe.shutdown.timeout.ms",
                 "shutdown timed out; unreleased partitions stay owned until the session expires"
             );

@@ -144,7 +144,7 @@ impl Job {
         let member = &self.member;
         member.require_positions()?;
 
-        let members = member.with_added().await;
+        let members = member.with_added();
         if !members.iter().all(|member| member.has_start) {
             return Err(CatchUpError::NoStart);
         }

@@ -18,6 +18,7 @@ use crate::actors::stream_queue::Handling;
 use crate::clients::brokers::{Acl, BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed, Topics};
 use crate::services::admin::KafkaAdmin;
 use crate::services::topic_metadata::PollNow;
+use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// Which logs to list.
@@ -65,12 +66,13 @@ impl Handler<ListLogs> for ConsumerSystem {
     type Result = ResponseFuture<Result<Listing, String>>;
 
     fn handle(&mut self, ListLogs { scope, shared }: ListLogs, _: &mut Self::Context) -> Self::Result {
-        let parts = Arc::clone(&self.parts);
-        let tails = self.monitor.compacted_tails(&parts);
+        let claiming = self.kind.claiming().cloned();
+        let tails = self.monitor.compacted_tails(&self.parts);
         let client = self.monitor.offsets_client();
 
         Box::pin(async move {
-            let listing = list(&parts, &client, &scope, shared.as_ref()).await?;
+            let claiming = claiming.ok_or("a member of a share group has no positions")?;
+            let listing = list(&claiming, &client, &scope, shared.as_ref()).await?;
             Ok(Listing { tails, ..listing })
         })
     }
@@ -85,21 +87,21 @@ struct LeaderRequest<'a> {
 }
 
 pub(super) async fn list(
-    parts: &Parts,
+    claiming: &Claiming,
     client: &ClusterClient,
     scope: &Scope,
     shared: Option<&SharedListings>,
 ) -> Result<Listing, String> {
-    let Some(Assignment { mut topics, partitions }) = assignment(parts).await else {
+    let Some(Assignment { mut topics, partitions }) = assignment(claiming).await else {
         return Err("the member has not read its topics yet".to_owned());
     };
-    let offset_refusals = parts.brokers.offset_refusals.by_partition();
+    let offset_refusals = claiming.brokers.offset_refusals.by_partition();
     let mut listing = Listing { assigned: partitions, offset_refusals, ..Listing::default() };
 
     match scope {
         Scope::Stage(stage) => {
-            listing.has_later_stage = topics.iter().any(|topic| stage_of(parts, topic) > *stage);
-            topics.retain(|topic| stage_of(parts, topic) == *stage);
+            listing.has_later_stage = topics.iter().any(|topic| stage_of(claiming, topic) > *stage);
+            topics.retain(|topic| stage_of(claiming, topic) == *stage);
         }
         Scope::Topics(chosen) => topics.retain(|topic| chosen.contains(topic)),
         Scope::Partition(key) => topics.retain(|topic| *topic == key.topic),
@@ -117,32 +119,32 @@ pub(super) async fn list(
     let mut keys = Vec::new();
     for topic in &topics {
         // either count can be stale
-        let registered = parts.registry.partition_count(topic).map_or(0, |count| count.get() as usize);
+        let registered = claiming.registry.partition_count(topic).map_or(0, |count| count.get() as usize);
         let count = registered.max(leaders.partitions_of(topic)) as i32;
 
         if listing.missing.is_none() {
-            listing.missing = missing(parts, topic, count);
+            listing.missing = missing(claiming, topic, count);
         }
         keys.extend((0..count).map(|number| TopicPartition::new(Arc::clone(topic), number)));
     }
 
-    keys.retain(|key| parts.selection.includes(key));
+    keys.retain(|key| claiming.selection.includes(key));
     if let Scope::Partition(only) = scope {
         keys.retain(|key| key == only);
     }
-    if !parts.config.has_group() {
+    if !claiming.config.has_group() {
         listing.assigned = Some(keys.iter().cloned().collect_tree());
     }
 
     let mut by_leader = OrderedMap::new();
     for key in keys {
-        match check_topic_id(parts, &leaders, &key).and_then(|()| leaders.broker_of(&key)) {
+        match check_topic_id(claiming, &leaders, &key).and_then(|()| leaders.broker_of(&key)) {
             Ok((led, leader)) => {
                 let empty = LeaderRequest { leader, keys: Vec::new(), elected: Vec::new() };
                 let request = by_leader.entry(leader.id).or_insert(empty);
 
                 if let Some(epoch) = led.epoch
-                    && let Some(claim) = parts.registry.get(&key)
+                    && let Some(claim) = claiming.registry.get(&key)
                     && let Some(new_leader) = NewLeader::of(&claim, epoch)
                 {
                     request.elected.push((key.clone(), new_leader));
@@ -166,7 +168,7 @@ pub(super) async fn list(
     let requests = by_leader.into_values().map(async |request| match (shared, scope) {
         (Some(shared), Scope::Partition(key)) => {
             let ask = async {
-                let keys = claims_led_by(parts, &leaders, request.leader, key);
+                let keys = claims_led_by(claiming, &leaders, request.leader, key);
                 ask_leader(client, request.leader, keys).await.into_iter().collect_tree()
             };
             vec![(key.clone(), shared.bounds(request.leader.id, key, ask).await)]
@@ -195,9 +197,9 @@ fn claims_led_by(
 }
 
 /// The member's topics and partitions, or `None` if it has not read its topics yet.
-async fn assignment(parts: &Parts) -> Option<Assignment> {
-    let state = parts.group_session.send(DescribeMembership).await.map(|membership| membership.state);
-    let mut assignment = parts.coordinator.send(DescribeAssignment).await.ok().flatten()?;
+async fn assignment(claiming: &Claiming) -> Option<Assignment> {
+    let state = claiming.group_session.send(DescribeMembership).await.map(|membership| membership.state);
+    let mut assignment = claiming.coordinator.send(DescribeAssignment).await.ok().flatten()?;
 
     // While the member waits for its assignment, the rebalance machine is idle. Only the session knows of
     // that rebalance.
@@ -208,9 +210,9 @@ async fn assignment(parts: &Parts) -> Option<Assignment> {
 }
 
 /// The stage of a retry topic or a fed topic, or 0 for any other topic.
-fn stage_of(parts: &Parts, topic: &str) -> usize {
-    let of_retries = handling_of(parts, topic).map_or(0, |handling| handling.stage);
-    of_retries.max(parts.fed_topics.stage_of(topic))
+fn stage_of(claiming: &Claiming, topic: &str) -> usize {
+    let of_retries = handling_of(claiming, topic).map_or(0, |handling| handling.stage);
+    of_retries.max(claiming.fed_topics.stage_of(topic))
 }
 
 /// The settings of a topic's subscription, unless that is pulled.
@@ -220,24 +222,24 @@ pub(super) fn handling_of<'a>(parts: &'a Parts, topic: &str) -> Option<&'a Handl
 }
 
 /// Describes what the application has named in `topic`, but does not exist if that has `count` partitions.
-fn missing(parts: &Parts, topic: &str, count: i32) -> Option<String> {
+fn missing(claiming: &Claiming, topic: &str, count: i32) -> Option<String> {
     if count == 0 {
         // a filter may match a topic that an ACL hides
-        let is_named = parts.streams.named().any(|(name, _)| *name == *topic);
+        let is_named = claiming.streams.named().any(|(name, _)| *name == *topic);
         return is_named.then(|| format!("topic {topic}"));
     }
 
-    let last = parts.selection.partitions.get(topic)?.last()?;
+    let last = claiming.selection.partitions.get(topic)?.last()?;
     (*last >= count).then(|| format!("partition {last} of {topic}"))
 }
 
 /// Fails if the claim's position is one of another topic with the same name.
-fn check_topic_id(parts: &Parts, leaders: &Leaders, key: &TopicPartition) -> Result<(), String> {
-    let claimed = parts.registry.get(key).and_then(|claim| claim.evidence.stamp()?.topic);
+fn check_topic_id(claiming: &Claiming, leaders: &Leaders, key: &TopicPartition) -> Result<(), String> {
+    let claimed = claiming.registry.get(key).and_then(|claim| claim.evidence.stamp()?.topic);
 
     match (claimed, leaders.topic_id(&key.topic)) {
         (Some(TopicIdentity::Id(claimed)), Some(current)) if claimed != current => {
-            parts.metadata.do_send(PollNow);
+            claiming.metadata.do_send(PollNow);
             Err("the topic was recreated".to_owned())
         }
         _ => Ok(()),

@@ -31,7 +31,6 @@ use kafka_troupe_proto::config::Coordination;
 use tokio::time::{Instant, sleep};
 
 use super::ConsumerHandle;
-use super::control::added::ListAdded;
 use crate::base::tasks::with_runtime;
 pub(crate) use goal::{Goal, POLL_INTERVAL, Wait};
 pub use job::Job;
@@ -140,7 +139,7 @@ impl ConsumerHandle {
     /// listener has panicked before it chose a start, once all other partitions have caught up;
     /// [`CatchUpError::Ended`].
     pub async fn caught_up(&self) -> Result<(), CatchUpError> {
-        let members = self.with_added().await;
+        let members = self.with_added();
         let waits = members.iter().map(Self::reach_subscribed);
 
         try_join_all(waits).await?;
@@ -155,7 +154,7 @@ impl ConsumerHandle {
     pub async fn partition_caught_up(&self, topic: &str, partition: i32) -> Result<(), CatchUpError> {
         let partition = TopicPartition::new(topic, partition);
 
-        for member in self.with_added().await {
+        for member in self.with_added() {
             match member.reach(Scope::Partition(partition.clone())).await {
                 Err(CatchUpError::NotOwned(_)) => {}
                 outcome => return outcome,
@@ -215,20 +214,6 @@ impl ConsumerHandle {
     /// The number of partitions that the member has last seen in a topic.
     pub(crate) fn partition_count(&self, topic: &str) -> usize {
         self.registry.partition_count(topic).map_or(0, |count| count.get() as usize)
-    }
-
-    /// This member, followed by all that were added to it.
-    async fn with_added(&self) -> Vec<Self> {
-        let mut found = Vec::new();
-        let mut unvisited = vec![self.clone()];
-
-        while let Some(member) = unvisited.pop() {
-            let added = member.system.send(ListAdded).await.unwrap_or_default();
-            unvisited.extend(added);
-            found.push(member);
-        }
-
-        found
     }
 
     /// Waits for the end of a member whose actor has stopped.

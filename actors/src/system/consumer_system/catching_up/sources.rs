@@ -26,7 +26,8 @@ use crate::clients::brokers::{BrokerAddress, ClusterClient, Topics};
 use crate::data::record::ReadOptions;
 use crate::data::registry::AwaitedSource;
 use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
-use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 use crate::system::subscription::fed_topics::FedTopics;
 
 /// The least time between two checks.
@@ -107,16 +108,14 @@ impl Handler<CheckSources> for ConsumerSystem {
         CheckSources(SourceWait(shared)): CheckSources,
         _: &mut Self::Context,
     ) -> Self::Result {
-        let parts = Arc::clone(&self.parts);
+        let claiming = self.kind.claiming().cloned();
         let client = self.monitor.offsets_client();
         let asked_at = Instant::now();
 
         Box::pin(async move {
-            if parts.is_stopping() {
-                return None;
-            }
+            let claiming = claiming.filter(|claiming| !claiming.is_stopping())?;
 
-            let check = async { shared.checker.lock().await.check(&parts, &client).await };
+            let check = async { shared.checker.lock().await.check(&claiming, &client).await };
             Some(shared.check.response(asked_at, check).await)
         })
     }
@@ -146,16 +145,16 @@ struct Stall {
 }
 
 impl Checker {
-    async fn check(&mut self, parts: &Parts, client: &ClusterClient) -> Check {
+    async fn check(&mut self, claiming: &Claiming, client: &ClusterClient) -> Check {
         let admin = KafkaAdmin::with(client.clone()).of_groups_in_kafka().asking_once();
         self.take_gaps();
 
-        let awaited = match self.observe(parts, client, &admin).await {
+        let awaited = match self.observe(claiming, client, &admin).await {
             Ok(observation) => {
                 self.failing_since = None;
                 self.forwarding.observe(&observation);
-                self.begin_probe(parts, client);
-                self.slowest_partition(parts, &admin).await
+                self.begin_probe(claiming, client);
+                self.slowest_partition(claiming, &admin).await
             }
             Err(why) => {
                 let since = *self.failing_since.get_or_insert_with(Instant::now);
@@ -172,11 +171,11 @@ impl Checker {
 
     async fn observe(
         &mut self,
-        parts: &Parts,
+        claiming: &Claiming,
         client: &ClusterClient,
         admin: &KafkaAdmin,
     ) -> Result<Observation, String> {
-        let group = &parts.config.group_id;
+        let group = &claiming.config.group_id;
         let coordinator = match self.coordinator.take() {
             Some(known) => known,
             None => admin.coordinator_of(group).await.map_err(|error| error.to_string())?,
@@ -187,7 +186,7 @@ impl Checker {
         self.coordinator = Some(coordinator);
 
         let listed_at = Instant::now();
-        let listing = list(parts, client, &Scope::Topics(self.sources.clone()), None).await?;
+        let listing = list(claiming, client, &Scope::Topics(self.sources.clone()), None).await?;
 
         // A hidden source may have records, so `troupe.allow.missing.topics` does not apply.
         if let Some(missing) = listing.missing {
@@ -203,7 +202,7 @@ impl Checker {
     }
 
     /// The unfinished partition that has stood still for the longest time.
-    async fn slowest_partition(&mut self, parts: &Parts, admin: &KafkaAdmin) -> Option<AwaitedSource> {
+    async fn slowest_partition(&mut self, claiming: &Claiming, admin: &KafkaAdmin) -> Option<AwaitedSource> {
         let unfinished = self.forwarding.unmoved_for(Duration::ZERO);
         let (key, slowest) = unfinished.min_by_key(|(_, unfinished)| unfinished.moved_at)?;
 
@@ -213,7 +212,7 @@ impl Checker {
         let mut description = format!("{key}, which is forwarded up to offset {start} of {end}");
 
         if moved_at.elapsed() >= GRACE {
-            let cause = self.explain_stall(&key, start, parts, admin).await;
+            let cause = self.explain_stall(&key, start, claiming, admin).await;
             description += &format!(" and makes no progress; {cause}");
         }
         Some(awaited_since(moved_at, description))
@@ -224,7 +223,7 @@ impl Checker {
         &mut self,
         key: &TopicPartition,
         offset: i64,
-        parts: &Parts,
+        claiming: &Claiming,
         admin: &KafkaAdmin,
     ) -> String {
         let is_current = |stall: &&Stall| stall.partition == *key && stall.asked_at.elapsed() < GRACE;
@@ -238,7 +237,7 @@ impl Checker {
              times out"
                 .to_owned()
         } else {
-            describe_owner(admin, &parts.config.group_id, key).await
+            describe_owner(admin, &claiming.config.group_id, key).await
         };
 
         self.stall = Some(Stall {
@@ -250,7 +249,7 @@ impl Checker {
     }
 
     /// Reads the partitions that stand still, unless that has just been done.
-    fn begin_probe(&mut self, parts: &Parts, client: &ClusterClient) {
+    fn begin_probe(&mut self, claiming: &Claiming, client: &ClusterClient) {
         if self.probe.is_some() || Instant::now() < self.next_probe {
             return;
         }
@@ -262,7 +261,7 @@ impl Checker {
             return;
         }
 
-        let gaps = find_gaps(KafkaAdmin::with(client.clone()), ReadOptions::from(&*parts.config), offsets);
+        let gaps = find_gaps(KafkaAdmin::with(client.clone()), ReadOptions::from(&*claiming.config), offsets);
         let (mut sender, receiver) = oneshot::channel();
         self.probe = Some(receiver);
         self.next_probe = Instant::now() + GRACE;

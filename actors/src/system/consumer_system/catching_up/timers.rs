@@ -4,7 +4,6 @@
 //! proof that the owners of the others are alive. The timers of a fed topic also need its sources, whose
 //! faults therefore end the job.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -19,7 +18,8 @@ use crate::actors::group_session::DescribeMembership;
 use crate::clients::brokers::Topics;
 use crate::data::registry::OwnedPartition;
 use crate::services::admin::{AdminError, KafkaAdmin};
-use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// What a claim waits for until it has committed the timers that could fire at `time`, in Unix milliseconds.
 /// That includes those which its records before the offset `goal` have set.
@@ -91,12 +91,12 @@ impl Handler<FindDoubtfulOwner> for ConsumerSystem {
         FindDoubtfulOwner { mut unclaimed, have_sessions_expired }: FindDoubtfulOwner,
         _: &mut Self::Context,
     ) -> Self::Result {
-        let parts = Arc::clone(&self.parts);
+        let Some(claiming) = self.kind.claiming().cloned() else { return Box::pin(async { None }) };
         unclaimed.retain(|key| {
-            handling_of(&parts, &key.topic).is_some_and(|handling| handling.changelog.is_some())
+            handling_of(&claiming, &key.topic).is_some_and(|handling| handling.changelog.is_some())
         });
 
-        Box::pin(async move { doubtful_owner(&parts, &unclaimed, have_sessions_expired).await })
+        Box::pin(async move { doubtful_owner(&claiming, &unclaimed, have_sessions_expired).await })
     }
 }
 
@@ -104,15 +104,15 @@ impl Handler<FindDoubtfulOwner> for ConsumerSystem {
 /// killed before has lost its partitions by then. With static members, only time proves that: they return
 /// without a rebalance, and outlast one.
 async fn doubtful_owner(
-    parts: &Parts,
+    claiming: &Claiming,
     unclaimed: &[TopicPartition],
     have_sessions_expired: bool,
 ) -> Option<String> {
     let first = unclaimed.first()?;
     let doubt = |key| Some(format!("{key} may have due timers, and no member is known to fire them yet"));
 
-    let admin = KafkaAdmin::with(parts.client()).asking_once();
-    let group = match admin.consumers(&parts.config.group_id).await {
+    let admin = KafkaAdmin::with(claiming.client()).asking_once();
+    let group = match admin.consumers(&claiming.config.group_id).await {
         Ok(Some(group)) if group.is_stable() => group,
         Ok(_) => return doubt(first),
         Err(error @ AdminError::Refused { .. }) => {
@@ -129,7 +129,7 @@ async fn doubtful_owner(
         return doubt(first);
     }
 
-    let membership = parts.group_session.send(DescribeMembership).await;
+    let membership = claiming.group_session.send(DescribeMembership).await;
     let Some(own) = membership.ok().and_then(|membership| membership.identity) else {
         return doubt(first);
     };

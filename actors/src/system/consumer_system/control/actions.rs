@@ -9,13 +9,16 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 
 use crate::actors::stream_queue::{Destination, Failure, Handling};
 use crate::data::record::Record;
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition, PausedBy};
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::kind::Holding;
 use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Reason, Recovery};
-use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// An operator's request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,24 +136,19 @@ struct Inspect {
 
 #[doc(hidden)]
 impl ConsumerHandle {
-    /// This member or an added one, if it owns the partition.
-    pub async fn local_owner(&self, partition: &TopicPartition) -> Option<Self> {
-        self.find(|member| member.reads(partition).then(|| member.clone())).await
-    }
-
-    /// Carries out an operator's action, and logs and counts it. Added members are not asked.
+    /// Carries out an operator's action, and logs and counts it.
     pub async fn act(&self, partition: TopicPartition, action: Action) -> Result<(), ActionError> {
-        let reply = self.system.send(Act { partition, action }).await;
+        let reply = self.send_to_owner(&partition, Act { partition: partition.clone(), action }).await;
         reply.unwrap_or_else(|_| Err(shut_down()))
     }
 
-    /// Describes the record at `offset`, if that holds up the partition. Added members are not asked.
+    /// Describes the record at `offset`, if that holds up the partition.
     pub async fn blocking_record(
         &self,
         partition: TopicPartition,
         offset: i64,
     ) -> Result<BlockingRecord, ActionError> {
-        let reply = self.system.send(Inspect { partition, offset }).await;
+        let reply = self.send_to_owner(&partition, Inspect { partition: partition.clone(), offset }).await;
         reply.unwrap_or_else(|_| Err(shut_down()))
     }
 }
@@ -164,42 +162,48 @@ impl Handler<Inspect> for ConsumerSystem {
     type Result = ResponseFuture<Result<BlockingRecord, ActionError>>;
 
     fn handle(&mut self, Inspect { partition, offset }: Inspect, _: &mut Self::Context) -> Self::Result {
-        let parts = Arc::clone(&self.parts);
+        let holding = self.kind.holding(&partition);
 
         Box::pin(async move {
-            #[cfg(feature = "share")]
-            if let Some(share) = parts.sharing.as_ref().and_then(|sharing| sharing.of(&partition)) {
-                return share.inspect(&partition, offset);
+            match holding.ok_or(ActionError::NotOwned)? {
+                Holding::Claim(claiming, claim) => inspect(&claiming, &claim, offset).await,
+                #[cfg(feature = "share")]
+                Holding::Share(share) => share.inspect(&partition, offset),
             }
-
-            let claim = parts.registry.get(&partition).ok_or(ActionError::NotOwned)?;
-            if let Some(total) = rejected_total_at(&claim, offset) {
-                return Ok(total);
-            }
-
-            let BlockingInput { offsets, why, attempts, .. } = match blocking_input_at(&claim, offset) {
-                Ok(input) => input,
-                Err(error) => return failing_timer_at(&claim, offset).ok_or(error),
-            };
-            let record = if offsets.end == offset + 1 {
-                parts.read_again(&claim, offset).await
-            } else {
-                Err(format!("the batch up to offset {} is unreadable", offsets.end - 1))
-            };
-
-            Ok(BlockingRecord {
-                why,
-                attempts,
-                next: offsets.end,
-                is_stopped: is_stopped_at(&claim, offset),
-                is_held: is_held_at(&claim, offset),
-                is_total: false,
-                timer: None,
-                dead_letter_topic: parts.operator_letter_topic(&claim),
-                record,
-            })
         })
     }
+}
+
+async fn inspect(
+    claiming: &Claiming,
+    claim: &OwnedPartition,
+    offset: i64,
+) -> Result<BlockingRecord, ActionError> {
+    if let Some(total) = rejected_total_at(claim, offset) {
+        return Ok(total);
+    }
+
+    let BlockingInput { offsets, why, attempts, .. } = match blocking_input_at(claim, offset) {
+        Ok(input) => input,
+        Err(error) => return failing_timer_at(claim, offset).ok_or(error),
+    };
+    let record = if offsets.end == offset + 1 {
+        claiming.read_again(claim, offset).await
+    } else {
+        Err(format!("the batch up to offset {} is unreadable", offsets.end - 1))
+    };
+
+    Ok(BlockingRecord {
+        why,
+        attempts,
+        next: offsets.end,
+        is_stopped: is_stopped_at(claim, offset),
+        is_held: is_held_at(claim, offset),
+        is_total: false,
+        timer: None,
+        dead_letter_topic: operator_letter_topic(&claiming.config, claiming.handling_of(claim)),
+        record,
+    })
 }
 
 #[doc(hidden)]
@@ -207,45 +211,39 @@ impl Handler<Act> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), ActionError>>;
 
     fn handle(&mut self, Act { partition, action }: Act, _: &mut Self::Context) -> Self::Result {
-        #[cfg(feature = "share")]
-        if let Some(sharing) = self.parts.sharing.clone() {
-            if let Err(error) = self.begin_action(&partition) {
-                return self.reject_action(&partition, action, error);
-            }
-
-            let key = partition.clone();
-            let performed = async move {
-                let share = sharing.of(&key).ok_or(ActionError::NotOwned)?;
-                share.act(&key, action).await
-            };
-            return Box::pin(performed.into_actor(self).map(move |outcome, this, _| {
-                this.actions.running.remove(&partition);
-                this.report_action(&partition, action, outcome)
-            }));
-        }
-
-        let Some(claim) = self.parts.registry.get(&partition) else {
-            return self.reject_action(&partition, action, ActionError::NotOwned);
+        let holding = match self.begin_action(&partition) {
+            Ok(holding) => holding,
+            Err(error) => return Box::pin(fut::ready(self.report_action(&partition, action, Err(error)))),
         };
-        if let Err(error) = self.begin_action(&partition) {
-            return self.reject_action(&partition, action, error);
-        }
 
-        let performed = perform(Arc::clone(&self.parts), Arc::clone(&claim), action);
-        Box::pin(performed.into_actor(self).map(move |outcome, this, _| {
-            this.actions.running.remove(&partition);
-            if outcome.is_ok() {
-                this.continue_after(&claim, action);
+        let performed: Self::Result = match holding {
+            Holding::Claim(claiming, claim) => {
+                let performed = perform(Arc::clone(&claiming), Arc::clone(&claim), action);
+                Box::pin(performed.into_actor(self).map(move |outcome, this, _| {
+                    if outcome.is_ok() {
+                        this.continue_after(&claiming, &claim, action);
+                    }
+                    outcome
+                }))
             }
+            #[cfg(feature = "share")]
+            Holding::Share(share) => {
+                let partition = partition.clone();
+                Box::pin(fut::wrap_future(async move { share.act(&partition, action).await }))
+            }
+        };
 
+        Box::pin(performed.map(move |outcome, this, _| {
+            this.actions.running.remove(&partition);
             this.report_action(&partition, action, outcome)
         }))
     }
 }
 
 impl ConsumerSystem {
-    /// Makes an action the only one of its partition.
-    fn begin_action(&mut self, partition: &TopicPartition) -> Result<(), ActionError> {
+    /// Makes an action the only one of its partition, and returns what it acts on.
+    fn begin_action(&mut self, partition: &TopicPartition) -> Result<Holding, ActionError> {
+        let holding = self.kind.holding(partition).ok_or(ActionError::NotOwned)?;
         if self.parts.is_stopping() {
             return Err(ActionError::Failed("the member is shutting down".to_owned()));
         }
@@ -255,23 +253,12 @@ impl ConsumerSystem {
             return Err(ActionError::Refused(format!("another action on {partition} is still running")));
         }
 
-        Ok(())
-    }
-
-    /// Reports an action that cannot begin, and replies with its error.
-    fn reject_action(
-        &mut self,
-        partition: &TopicPartition,
-        action: Action,
-        error: ActionError,
-    ) -> ResponseActFuture<Self, Result<(), ActionError>> {
-        let result = self.report_action(partition, action, Err(error));
-        Box::pin(fut::ready(result))
+        Ok(holding)
     }
 
     /// Tells the stream of an action. The partitions that were stopped with the record's stream continue with
     /// it.
-    fn continue_after(&mut self, claim: &OwnedPartition, action: Action) {
+    fn continue_after(&mut self, claiming: &Claiming, claim: &OwnedPartition, action: Action) {
         let is_stopped_with_stream = |other: &OwnedPartition| {
             action.offset().is_some()
                 && !matches!(action, Action::GiveUpHeld(_))
@@ -279,14 +266,14 @@ impl ConsumerSystem {
                 && other.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.offset.is_none())
                 && !other.is_stopped_for_state()
         };
-        let mut changed = self.parts.registry.matching(is_stopped_with_stream);
+        let mut changed = claiming.registry.matching(is_stopped_with_stream);
         for other in &changed {
             other.retry();
         }
 
         // the action may have replaced `claim`
-        changed.extend(self.parts.registry.get(&claim.topic_partition));
-        self.parts.notify_halts(changed);
+        changed.extend(claiming.registry.get(&claim.topic_partition));
+        claiming.notify_halts(changed);
 
         if matches!(action, Action::Skip(..) | Action::DeadLetter(_)) {
             self.monitor.position_changed(&claim.topic_partition);
@@ -323,7 +310,11 @@ impl ConsumerSystem {
     }
 }
 
-async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) -> Result<(), ActionError> {
+async fn perform(
+    claiming: Arc<Claiming>,
+    claim: Arc<OwnedPartition>,
+    action: Action,
+) -> Result<(), ActionError> {
     let partition = &claim.topic_partition;
     let is_paused = claim.gate.is_halted_as(HaltReason::Paused);
     let refuse = |why| Err(ActionError::Refused(why));
@@ -343,11 +334,11 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
                 return Err(wrong_next(offset, input.offsets.end));
             }
 
-            give_up(&parts, claim, input, GiveUpKind::ManualSkip).await
+            give_up(&claiming, claim, input, GiveUpKind::ManualSkip).await
         }
-        Action::DeadLetter(offset) => dead_letter(&parts, claim, offset).await,
+        Action::DeadLetter(offset) => dead_letter(&claiming, claim, offset).await,
         Action::GiveUpHeld(offset) => {
-            let handling = parts.handling_of(&claim).filter(|_| is_held_at(&claim, offset));
+            let handling = claiming.handling_of(&claim).filter(|_| is_held_at(&claim, offset));
             handling.ok_or_else(|| not_held(offset))?.doubt.lift();
             Ok(())
         }
@@ -361,11 +352,11 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
         }
         Action::Pause if is_paused => refuse(format!("{partition} is already paused")),
         Action::Pause => {
-            parts.registry.pause(partition, PausedBy::Operator).ok_or(ActionError::NotOwned)?;
+            claiming.registry.pause(partition, PausedBy::Operator).ok_or(ActionError::NotOwned)?;
             Ok(())
         }
         Action::Resume if is_paused => {
-            parts.registry.unpause(partition).ok_or(ActionError::NotOwned)?;
+            claiming.registry.unpause(partition).ok_or(ActionError::NotOwned)?;
             Ok(())
         }
         Action::Resume if claim.is_stopped_for_state() => {
@@ -382,19 +373,23 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
 }
 
 /// Stores the letter before the record is given up. With transactions, both take effect in one.
-async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> Result<(), ActionError> {
+async fn dead_letter(
+    claiming: &Claiming,
+    claim: Arc<OwnedPartition>,
+    offset: i64,
+) -> Result<(), ActionError> {
     let input = blocking_input_at(&claim, offset)?;
 
     // a pulled subscription has no settings of its own
     let default_handling = Handling::default();
-    let handling = parts.handling_of(&claim).unwrap_or(&default_handling);
+    let handling = claiming.handling_of(&claim).unwrap_or(&default_handling);
 
-    let topic = parts.operator_letter_topic(&claim);
-    let letters = parts.dead_letters();
+    let topic = operator_letter_topic(&claiming.config, claiming.handling_of(&claim));
+    let letters = claiming.dead_letters();
     let topic = topic.ok_or_else(no_letter_topic)?;
     let letters = letters.ok_or_else(no_letter_topic)?;
 
-    let stream = parts.stream_of(&claim).ok_or_else(shut_down)?;
+    let stream = claiming.stream_of(&claim).ok_or_else(shut_down)?;
     let queue = stream.queue.address().ok_or_else(shut_down)?;
     if input.offsets.end != offset + 1 {
         return Err(ActionError::Refused(format!(
@@ -402,18 +397,18 @@ async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> 
         )));
     }
 
-    let record = parts.read_again(&claim, offset).await.map_err(ActionError::Failed)?;
+    let record = claiming.read_again(&claim, offset).await.map_err(ActionError::Failed)?;
     let failure =
         Failure { partition: Arc::clone(&claim), offset, why: input.why.clone(), attempts: input.attempts };
     let letter = Destination::new(handling, &letters, Arc::clone(&topic)).letter(&record, &failure, &queue);
     let letter = letter.map_err(|error| ActionError::Failed(error.to_string()))?;
 
     if claim.is_transactional() && !input.is_replayed() {
-        return give_up(parts, claim, input, GiveUpKind::LetterInTransaction(Arc::new(letter))).await;
+        return give_up(claiming, claim, input, GiveUpKind::LetterInTransaction(Arc::new(letter))).await;
     }
 
     letter.write(&claim).await.map_err(|error| ActionError::Failed(error.to_string()))?;
-    give_up(parts, claim, input, GiveUpKind::ReportedByCaller).await.map_err(|_| {
+    give_up(claiming, claim, input, GiveUpKind::ReportedByCaller).await.map_err(|_| {
         ActionError::Failed(format!(
             "the letter is stored in {topic}, but the record has finished or its partition has moved \
              meanwhile"
@@ -422,14 +417,14 @@ async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> 
 }
 
 async fn give_up(
-    parts: &Parts,
+    claiming: &Claiming,
     claim: Arc<OwnedPartition>,
     record: BlockingInput,
     kind: GiveUpKind,
 ) -> Result<(), ActionError> {
     let offset = record.offsets.start;
 
-    match Recovery::new(parts, claim, Reason::GiveUp(record, kind)).run().await {
+    match Recovery::new(claiming, claim, Reason::GiveUp(record, kind)).run().await {
         Outcome::Done => Ok(()),
         Outcome::NotOwned => Err(ActionError::NotOwned),
         Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking(offset)),
@@ -557,16 +552,16 @@ fn is_held_at(claim: &OwnedPartition, offset: i64) -> bool {
     claim.retried().is_some_and(|retried| retried.offset == offset && retried.is_held)
 }
 
-impl Parts {
-    /// The topic for an operator's dead letters of this partition: the failure policy's first, or else
-    /// `troupe.actions.dead.letter.topic`.
-    fn operator_letter_topic(&self, claim: &OwnedPartition) -> Option<Arc<str>> {
-        let handling = self.handling_of(claim);
-        let of_policy = handling.and_then(|handling| handling.on_failure.dead_letter_topics().next());
+/// The topic for an operator's dead letters: the first of the subscription's failure policy, or else
+/// `troupe.actions.dead.letter.topic`. `handling` is `None` if the subscription is pulled.
+pub(super) fn operator_letter_topic(
+    config: &ConsumerConfig,
+    handling: Option<&Handling>,
+) -> Option<Arc<str>> {
+    let of_policy = handling.and_then(|handling| handling.on_failure.dead_letter_topics().next());
 
-        match of_policy {
-            Some(topic) => Some(Arc::clone(topic)),
-            None => self.config.actions_dead_letter_topic.as_deref().map(Into::into),
-        }
+    match of_policy {
+        Some(topic) => Some(Arc::clone(topic)),
+        None => config.actions_dead_letter_topic.as_deref().map(Into::into),
     }
 }

@@ -12,7 +12,6 @@ use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::{Partitioner, TopicPartition};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::added::ListAdded;
 use super::key_sampling::{CheckMapping, Mapping, Sampled};
 use crate::base::tasks::with_runtime;
 use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
@@ -172,22 +171,6 @@ impl ConsumerHandle {
             actor: PhantomData,
         }
     }
-
-    /// The first result of `find` in the registries of this member and its added members.
-    pub(crate) async fn find<T>(&self, find: impl Fn(&Self) -> Option<T>) -> Option<T> {
-        let mut members = vec![self.clone()];
-
-        while let Some(member) = members.pop() {
-            if let Some(found) = find(&member) {
-                return Some(found);
-            }
-
-            let added = member.system.send(ListAdded).await.unwrap_or_default();
-            members.extend(added);
-        }
-
-        None
-    }
 }
 
 impl<A> Ask<A> {
@@ -303,7 +286,7 @@ impl<A> Ask<A> {
             let count = member.registry.partition_count(&self.topic)?;
             Some((member.system.clone(), count))
         };
-        let Some((system, partition_count)) = self.member.find(of_topic).await else {
+        let Some((system, partition_count)) = self.member.with_added().iter().find_map(of_topic) else {
             return Err(AskError::UnknownTopic(self.topic.to_string()));
         };
         let Some(mapping) = self.mapping else {
@@ -354,7 +337,7 @@ impl<A> Ask<A> {
         let mut log_end = if self.caught_up { NO_OFFSET } else { 0 };
 
         loop {
-            let Some(claim) = self.member.find(|member| member.registry.get(partition)).await else {
+            let Some(claim) = self.member.claim_of(partition) else {
                 return Ok(None);
             };
 

@@ -188,10 +188,12 @@ impl Handler<Redeliver> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, lost: Redeliver, ctx: &mut Self::Context) {
+        let Some(claiming) = self.kind.claiming().cloned() else { return };
+
         let claim = Arc::clone(&lost.claim);
-        let current = self.parts.registry.get(&claim.topic_partition);
+        let current = claiming.registry.get(&claim.topic_partition);
         if !current.is_some_and(|current| Arc::ptr_eq(&current, &claim)) {
-            for member in &self.added_members {
+            for member in self.member.added.known() {
                 member.system.do_send(lost.clone());
             }
             return;
@@ -210,12 +212,9 @@ impl Handler<Redeliver> for ConsumerSystem {
             "a buffer was dropped before its flush; its records are delivered again"
         );
 
-        let parts = Arc::clone(&self.parts);
         ctx.spawn(fut::wrap_future(async move {
-            let outcome =
-                Recovery::new(&parts, claim, Reason::LostBuffer { offset: lost.offset, passed: lost.passed })
-                    .run()
-                    .await;
+            let reason = Reason::LostBuffer { offset: lost.offset, passed: lost.passed };
+            let outcome = Recovery::new(&claiming, claim, reason).run().await;
 
             if matches!(outcome, Outcome::Done) {
                 for buffer in &lost.buffers {

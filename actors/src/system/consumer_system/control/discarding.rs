@@ -42,7 +42,7 @@ impl ConsumerHandle {
     /// `offset`. A repeated call therefore changes nothing.
     pub async fn discard_output(&self, topic: &str, partition: i32, offset: i64) -> Result<(), DiscardError> {
         let partition = TopicPartition::new(topic, partition);
-        let Some(owner) = self.local_owner(&partition).await else {
+        let Some(owner) = self.owner_of(&partition) else {
             return Err(DiscardError::NotOwned(partition));
         };
 

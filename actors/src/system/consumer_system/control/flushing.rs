@@ -153,17 +153,17 @@ impl Handler<MarkPositions> for ConsumerSystem {
     fn handle(&mut self, _: MarkPositions, _: &mut Self::Context) -> Self::Result {
         let parts = &self.parts;
 
-        if let Some(why) = flush_refusal(&parts.config, parts.commit_after.is_some()) {
+        if let Some(why) = flush_refusal(&parts.config, self.member.commit_after.is_some()) {
             tracing::error!(why, "the member commits nothing more, and ends after this flush");
 
             // Handlers continue to fill the buffer until the shutdown, and no flush may follow.
             parts.registry.end_commits();
             self.stop_guard.life().set_fault(why.to_owned());
-            return MessageResult(Err(RefusedFlush { why, system: parts.offsets.system() }));
+            return MessageResult(Err(RefusedFlush { why, system: parts.system.clone() }));
         }
 
         let mut claims = parts.registry.committable();
-        for member in &self.added_members {
+        for member in self.member.added.known() {
             claims.extend(member.registry.committable());
         }
 

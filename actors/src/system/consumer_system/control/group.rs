@@ -4,8 +4,9 @@ use actix::prelude::*;
 use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView};
 
+use super::reporting::GetStatus;
 use crate::services::admin::group::assembled::with_own;
-use crate::system::consumer_system::{ConsumerSystem, GetStatus, Status};
+use crate::system::consumer_system::{ConsumerSystem, Status};
 use crate::system::group_view::{GroupViewError, ReadGroup};
 
 /// Asks for a [`GroupView`]; see

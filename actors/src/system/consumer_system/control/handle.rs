@@ -1,8 +1,8 @@
 //! The application's handle to a running member.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -13,22 +13,26 @@ use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::zk::ConsumerId;
 use tokio::time::timeout;
 
+use super::group::Group;
+use super::members::AddedMembers;
+use super::offsets::Offsets;
+use super::reporting::{GetStatus, describe_actors};
 use crate::actors::offset_committer::{CommitError, CommitOutcome};
 use crate::actors::stream_queue::{
     CommitAfter, DecodedStream, KafkaStream, OpenRecords, StreamHandle, Streams, Tally,
 };
 use crate::base::actor_meter::{ActorMeter, ActorMetrics};
 use crate::base::mailbox::Address;
+use crate::base::sync::lock;
 use crate::base::tasks::with_runtime;
 use crate::data::record::ReadOptions;
 use crate::data::record::decoder::Decoder;
 use crate::data::registry::{Puller, TopicRegistry};
+use crate::system::consumer_system::error::{StartError, has_shut_down};
+use crate::system::consumer_system::kind::MemberKind;
 use crate::system::consumer_system::life::Life;
-use crate::system::consumer_system::start::ports::Ports;
-use crate::system::consumer_system::status::collecting::describe_actors;
-use crate::system::consumer_system::{
-    Builder, ConsumerSystem, GetStatus, Group, Offsets, Seek, SeekError, StartError, Status,
-};
+use crate::system::consumer_system::parts::ports::{Ports, progress_name};
+use crate::system::consumer_system::{ConsumerSystem, Status};
 use crate::system::group_view::GroupViewError;
 use crate::system::subscription::fed_topics::FedTopics;
 use crate::system::subscription::subscribed::Subscribed;
@@ -62,13 +66,14 @@ pub struct ConsumerHandle {
     pub(crate) registry: Arc<TopicRegistry>,
     /// How often [`subscribe`](Self::subscribe) was called.
     pub(crate) subscribe_calls: Arc<AtomicU32>,
-    /// Weak, because the actors of a share group end with its last owner.
-    #[cfg(feature = "share")]
-    pub(crate) sharing: std::sync::Weak<crate::system::consumer_system::sharing::Sharing>,
+    /// Weak, because a handle must not keep the actors' state alive: those of a share group end with it.
+    pub(crate) kind: Weak<MemberKind>,
+    pub(crate) added: AddedMembers,
 }
 
 /// A [`ConsumerHandle`] that handlers and listeners can capture before their member starts. Created by
-/// [`Builder::pending_handle`]; clones refer to the same member.
+/// [`Builder::pending_handle`](crate::consumer_system::Builder::pending_handle); clones refer to the same
+/// member.
 #[derive(Clone, Debug)]
 pub struct PendingHandle(pub(crate) Arc<OnceLock<ConsumerHandle>>);
 
@@ -99,14 +104,10 @@ impl ConsumerHandle {
         self.system.uncounted()
     }
 
-    /// Whether this member owns the partition, or reads it in a share group.
-    pub(crate) fn reads(&self, partition: &TopicPartition) -> bool {
-        #[cfg(feature = "share")]
-        if let Some(sharing) = self.sharing.upgrade() {
-            return sharing.of(partition).is_some();
-        }
-
-        self.registry.get(partition).is_some()
+    /// The member's group, or its id if it has no group.
+    #[doc(hidden)]
+    pub fn progress_name(&self) -> &str {
+        progress_name(&self.config, &self.consumer_id)
     }
 
     /// Returns the member's id, as in [`Status::consumer_id`].
@@ -210,25 +211,43 @@ impl ConsumerHandle {
         pulled.with_open_records(OpenRecords::new(Arc::clone(&stream.credit), puller))
     }
 
-    /// Returns a builder for adding subscriptions at runtime. Add them to the builder, then start it.
+    /// Waits for the first join of a [spawned](crate::system::consumer_system::Builder::spawn) member, as
+    /// [`start`](crate::system::consumer_system::Builder::start) does. Later calls return the same result at
+    /// once. Dropping the future does not affect the member.
     ///
-    /// Other members do not watch a registration for changes, so the new subscriptions join the group as a
-    /// second member. That member has its own session, fetchers, streams and consumer id (`<consumer.id>.1`
-    /// and so on, if one is configured). `group.instance.id` gets the same suffix.
-    /// This handle's [`status`](Self::status), [`commit`](Self::commit) and [`shutdown`](Self::shutdown)
-    /// include it. Use the new handle to get its streams or to shut it down separately.
+    /// While this method waits, an outage of the servers fails the join, as it fails `start`. Otherwise the
+    /// member logs an error and keeps trying. The error of a join that nobody waits for is logged too.
     ///
-    /// If both members subscribe to a topic, they share its partitions like any two members. The new member
-    /// inherits [`commit_after`](Builder::commit_after) as a default, and counts its own records.
-    pub fn subscribe(&self) -> Builder {
-        let number = self.subscribe_calls.fetch_add(1, Ordering::Relaxed) + 1;
+    /// A member that stops before it learns its member id can delay the group's next rebalance by a session
+    /// timeout. It learns the id after one round trip, or on brokers before 2.2 when the join completes.
+    ///
+    /// # Errors
+    /// Returns the error that `start` would have returned, or [`StartError::Group`] or
+    /// [`StartError::WithoutGroup`] if the member was shut down before it joined. Either way, the member has
+    /// ended.
+    pub async fn joined(&self) -> Result<(), StartError> {
+        // while this receiver exists, `join_through_outages` returns an outage instead of retrying
+        let _waiting_caller = self.life.awaited.subscribe();
+        self.joined_eventually().await
+    }
 
-        let mut config = ConsumerConfig::clone(&self.config);
-        config.consumer_id = config.consumer_id.map(|id| format!("{id}.{number}"));
-        config.group_instance_id = config.group_instance_id.map(|id| format!("{id}.{number}"));
+    /// Waits for the first join through any outage of the servers.
+    pub(crate) async fn joined_eventually(&self) -> Result<(), StartError> {
+        let mut joined = self.life.joined.subscribe();
+        let shutdown_finished = self.life.over();
+        tokio::select! {
+            biased;
+            _ = joined.wait_for(|joined| matches!(joined, Some(Ok(())))) => return Ok(()),
+            _ = shutdown_finished => {}
+        }
 
-        let commit_after = self.commit_after.as_ref().map_or(0, |after| after.records());
-        Builder::new(config).commit_after(commit_after).add_to(self)
+        Err(self.start_error().unwrap_or_else(|| has_shut_down(&self.config)))
+    }
+
+    /// Why the first join failed, if it has.
+    pub(crate) fn start_error(&self) -> Option<StartError> {
+        let joined = self.life.joined.borrow().clone()?;
+        joined.err().map(StartError::from)
     }
 
     /// Returns the member's status: its session, partitions, lag, streams, actors and rebalances.
@@ -237,6 +256,10 @@ impl ConsumerHandle {
     /// [`MailboxError`] when the system has shut down.
     pub async fn status(&self) -> Result<Status, MailboxError> {
         self.address().send(GetStatus).await
+    }
+
+    pub(crate) fn add_to_status(&self, addition: impl Fn(&mut Status) + Send + Sync + 'static) {
+        lock(&self.life.additions).push(Box::new(addition));
     }
 
     /// Returns the figures of this member's actors and handlers, as in [`Status::actor_metrics`]. It asks no
@@ -268,7 +291,7 @@ impl ConsumerHandle {
     }
 
     /// Returns a handle for committing offsets from other tasks or actors. For handlers, see
-    /// [`Builder::offsets`].
+    /// [`Builder::offsets`](crate::consumer_system::Builder::offsets).
     pub fn offsets(&self) -> Offsets {
         self.offsets.clone()
     }
@@ -292,36 +315,5 @@ impl ConsumerHandle {
         offsets: impl IntoIterator<Item = (TopicPartition, i64)>,
     ) -> Result<CommitOutcome, CommitError> {
         self.offsets.commit_offsets(offsets).await
-    }
-
-    /// Moves a partition backwards or forwards, so that the next record delivered is the first at or after
-    /// `offset`. In a loop that pulls the partition, use [`KafkaStream::seek`], because this call would wait
-    /// for the loop's own record.
-    ///
-    /// A seek to just past a record that holds up the partition is a [`skip`](Self::skip) of that record, so
-    /// unfinished records before it are still delivered. The same holds for an
-    /// [unreadable](crate::ConsumeError) batch. If that record has succeeded meanwhile and an earlier one has
-    /// not, the seek gives up nothing. [`seek_exactly`](Self::seek_exactly) always moves.
-    ///
-    /// A member also remembers for ten minutes which record its health has reported. If that was 57 and the
-    /// partition is then rewound to 40, a seek to 58 gives up only 57. On a new owner, the same call drops 40
-    /// to 57.
-    ///
-    /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled.
-    ///
-    /// With automatic commits the new position is committed at once, otherwise by your next commit. The
-    /// committed offset may decrease. `auto.offset.reset` applies to an offset before the log's start, and
-    /// one beyond its end by default stops the partition.
-    ///
-    /// While the partition waits for `on_assigned` or a rebalance listener, the seek sets where it starts,
-    /// and overrules their offset. The partition still waits for their answer.
-    ///
-    /// # Errors
-    /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position
-    /// could not be committed. The partition then keeps its old position; see [`SeekError::NotStored`].
-    pub async fn seek(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
-        let partition = TopicPartition::new(topic, partition);
-        let seek = Seek { partition: partition.clone(), offset };
-        self.system.send(seek).await.unwrap_or(Err(SeekError::NotRunning(partition)))
     }
 }

@@ -20,12 +20,11 @@ use crate::actors::offset_committer::{
     CommitError, CommitNow, CommitOutcome, CommittedOffset, OffsetCommitter, ToCommit,
 };
 use crate::actors::stream_queue::CommitDue;
-use crate::base::mailbox::Address;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
 use crate::data::record::Record;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
-use crate::system::consumer_system::{Commit, ConsumerHandle, ConsumerSystem};
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// How long a commit waits for the committer to restart. Must exceed the longest restart backoff.
 const RESTART_LIMIT: Duration = Duration::from_secs(10);
@@ -51,11 +50,6 @@ pub struct Offsets {
 }
 
 impl Offsets {
-    /// Connects this handle and its clones to the system.
-    pub(crate) fn set(&self, system: Address<ConsumerSystem>) {
-        self.system.put(system);
-    }
-
     pub(crate) fn system(&self) -> Slot<ConsumerSystem> {
         self.system.clone()
     }
@@ -146,19 +140,22 @@ impl Offsets {
     }
 }
 
+/// Commits offsets now: see [`Offsets`].
+#[derive(Message)]
+#[rtype(result = "Result<CommitOutcome, CommitError>")]
+pub struct Commit(pub ToCommit);
+
 impl Handler<Commit> for ConsumerSystem {
     type Result = ResponseFuture<Result<CommitOutcome, CommitError>>;
 
     fn handle(&mut self, Commit(what): Commit, _: &mut Self::Context) -> Self::Result {
-        #[cfg(feature = "share")]
-        if self.parts.sharing.is_some() {
+        let Some(claiming) = self.kind.claiming() else {
             return Box::pin(async { Err(CommitError::ShareGroup) });
-        }
+        };
 
-        self.remove_ended_members();
-        let committer = self.parts.committer.clone();
-        let registry = Arc::clone(&self.parts.registry);
-        let added = self.added_members.clone();
+        let committer = claiming.committer.clone();
+        let registry = Arc::clone(&claiming.registry);
+        let added = self.member.added.running();
 
         // The application's own commit says that it is done with the pulled records that it still holds.
         if what == ToCommit::Acknowledged {
@@ -197,7 +194,9 @@ impl Handler<CommitAutomatically> for ConsumerSystem {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, _: CommitAutomatically, _: &mut Self::Context) -> Self::Result {
-        let committer = self.parts.committer.clone();
+        let Some(claiming) = self.kind.claiming() else { return Box::pin(async {}) };
+
+        let committer = claiming.committer.clone();
         Box::pin(async move { drop(commit_by(&committer, &ToCommit::Acknowledged, "a job").await) })
     }
 }
@@ -206,8 +205,9 @@ impl Handler<CommitDue> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, _: CommitDue, ctx: &mut Self::Context) {
-        let Some(after) = self.parts.commit_after.clone() else { return };
-        let committer = self.parts.committer.clone();
+        let Some(claiming) = self.kind.claiming() else { return };
+        let Some(after) = claiming.commit_after.clone() else { return };
+        let committer = claiming.committer.clone();
 
         let committing = async move {
             loop {

@@ -1,15 +1,15 @@
 //! Pausing and resuming partitions and topics.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 
-use crate::actors::stream_queue::HaltsChanged;
 use crate::base::tasks;
 use crate::data::registry::{OwnedPartition, PausedBy};
-use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::kind::MemberKind;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// Pauses partitions; see [`ConsumerHandle::pause`].
 #[derive(Message, Clone, Debug)]
@@ -106,48 +106,35 @@ impl ConsumerHandle {
     }
 }
 
-impl Parts {
-    /// Notifies the streams of these claims that their halts have changed.
-    pub(crate) fn notify_halts(&self, claims: Vec<Arc<OwnedPartition>>) {
-        let mut by_stream: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for claim in claims {
-            let topic = Arc::clone(&claim.topic_partition.topic);
-            by_stream.entry((topic, claim.thread.index())).or_default().push(claim);
-        }
+/// Applies `change` to each partition, and returns those for which it found no claim: this member does not
+/// own them.
+fn change_claims(
+    claiming: &Claiming,
+    partitions: Vec<TopicPartition>,
+    change: impl Fn(&TopicPartition) -> Option<Arc<OwnedPartition>>,
+) -> Vec<TopicPartition> {
+    let mut claims = Vec::new();
+    let mut others = Vec::new();
 
-        for ((topic, index), claims) in by_stream {
-            if let Some(stream) = self.streams.of(&topic, index) {
-                stream.queue.do_send(HaltsChanged(claims));
-            }
+    for partition in partitions {
+        match change(&partition) {
+            Some(claim) => claims.push(claim),
+            None => others.push(partition),
         }
     }
+
+    claiming.notify_halts(claims);
+    others
 }
 
 impl ConsumerSystem {
-    /// Applies `change` to each partition, and returns those for which it found no claim: this member does
-    /// not own them.
-    fn change_owned(
-        &self,
-        partitions: Vec<TopicPartition>,
-        change: impl Fn(&TopicPartition) -> Option<Arc<OwnedPartition>>,
-    ) -> Vec<TopicPartition> {
-        let mut claims = Vec::new();
-        let mut others = Vec::new();
-
-        for partition in partitions {
-            match change(&partition) {
-                Some(claim) => claims.push(claim),
-                None => others.push(partition),
-            }
-        }
-
-        self.parts.notify_halts(claims);
-        others
-    }
-
-    /// Forwards the partitions that this member does not own to the added members.
+    /// Offers the partitions that this member does not own to each added member in turn.
+    ///
+    /// `owner_of` cannot choose among them, because a pause can exist without an owner. A member of a share
+    /// group pauses a partition before it is assigned. And while an eager assignor has revoked a paused
+    /// partition, a resume must end the pause that its last owner has kept.
     fn change_others<M>(
-        &mut self,
+        &self,
         mut others: Vec<TopicPartition>,
         message: impl Fn(Vec<TopicPartition>) -> M + 'static,
     ) -> PauseReply
@@ -155,8 +142,7 @@ impl ConsumerSystem {
         Self: Handler<M>,
         M: Message<Result = Result<(), PauseError>> + Send + 'static,
     {
-        self.remove_ended_members();
-        let added = self.added_members.clone();
+        let added = self.member.added.running();
 
         Box::pin(async move {
             for member in added {
@@ -176,14 +162,13 @@ impl ConsumerSystem {
     }
 
     /// Forwards a message to all added members, ignoring any that have shut down.
-    fn forward_to_added<M>(&mut self, message: &M) -> PauseReply
+    fn forward_to_added<M>(&self, message: &M) -> PauseReply
     where
         Self: Handler<M>,
         M: Message<Result = Result<(), PauseError>> + Clone + Send + 'static,
     {
-        self.remove_ended_members();
-        let replies: Vec<_> =
-            self.added_members.iter().map(|member| member.address().send(message.clone())).collect();
+        let added = self.member.added.running();
+        let replies: Vec<_> = added.iter().map(|member| member.address().send(message.clone())).collect();
 
         Box::pin(async move {
             tasks::join_all(replies).await;
@@ -200,15 +185,13 @@ impl Handler<Pause> for ConsumerSystem {
     fn handle(&mut self, Pause(partitions): Pause, _: &mut Self::Context) -> Self::Result {
         tracing::info!(partitions = list(&partitions), why = "the application", "paused");
 
-        #[cfg(feature = "share")]
-        if let Some(sharing) = self.parts.sharing.clone() {
-            let others = sharing.pause(partitions);
-            return self.change_others(others, Pause);
-        }
-
-        let others = self.change_owned(partitions, |partition| {
-            self.parts.registry.pause(partition, PausedBy::Application)
-        });
+        let others = match &*self.kind {
+            MemberKind::Claiming(claiming) => change_claims(claiming, partitions, |partition| {
+                claiming.registry.pause(partition, PausedBy::Application)
+            }),
+            #[cfg(feature = "share")]
+            MemberKind::Sharing(sharing) => sharing.pause(partitions),
+        };
         self.change_others(others, Pause)
     }
 }
@@ -219,13 +202,13 @@ impl Handler<Resume> for ConsumerSystem {
     fn handle(&mut self, Resume(partitions): Resume, _: &mut Self::Context) -> Self::Result {
         tracing::info!(partitions = list(&partitions), why = "the application", "resumed");
 
-        #[cfg(feature = "share")]
-        if let Some(sharing) = self.parts.sharing.clone() {
-            let others = sharing.resume(partitions);
-            return self.change_others(others, Resume);
-        }
-
-        let others = self.change_owned(partitions, |partition| self.parts.registry.resume(partition));
+        let others = match &*self.kind {
+            MemberKind::Claiming(claiming) => {
+                change_claims(claiming, partitions, |partition| claiming.registry.resume(partition))
+            }
+            #[cfg(feature = "share")]
+            MemberKind::Sharing(sharing) => sharing.resume(partitions),
+        };
         self.change_others(others, Resume)
     }
 }
@@ -237,7 +220,9 @@ impl Handler<PauseTopic> for ConsumerSystem {
         tracing::info!(topic = pause.0, why = "the application", "paused");
 
         let claims = self.parts.registry.pause_topic(&pause.0);
-        self.parts.notify_halts(claims);
+        if let Some(claiming) = self.kind.claiming() {
+            claiming.notify_halts(claims);
+        }
 
         self.forward_to_added(&pause)
     }
@@ -250,11 +235,10 @@ impl Handler<ResumeTopic> for ConsumerSystem {
         tracing::info!(topic = resume.0, why = "the application", "resumed");
 
         let claims = self.parts.registry.resume_topic(&resume.0);
-        self.parts.notify_halts(claims);
-
-        #[cfg(feature = "share")]
-        if let Some(sharing) = &self.parts.sharing {
-            sharing.retry_topic(&resume.0);
+        match &*self.kind {
+            MemberKind::Claiming(claiming) => claiming.notify_halts(claims),
+            #[cfg(feature = "share")]
+            MemberKind::Sharing(sharing) => sharing.retry_topic(&resume.0),
         }
 
         self.forward_to_added(&resume)

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::actors::stream_queue::{ActorReplaced, AnyTarget, HandlerFactory, Mailbox, Target};
 use crate::base::tasks::with_runtime;
+use crate::system::consumer_system::kind::MemberKind;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// How long a replacement waits for the previous actor, whose mailbox is still open during `Actor::stopped`.
@@ -154,14 +155,17 @@ impl Handler<TargetReplaced> for ConsumerSystem {
             target.is_some_and(|target| Arc::ptr_eq(target, &replaced))
         };
 
-        for stream in self.parts.streams.all().filter(|stream| delivers_to_replaced(&stream.name)) {
-            stream.queue.do_send(ActorReplaced);
-        }
-
-        #[cfg(feature = "share")]
-        for stream in self.parts.sharing.iter().flat_map(|sharing| sharing.streams()) {
-            if delivers_to_replaced(&stream.name) {
-                stream.actor.do_send(ActorReplaced);
+        match &*self.kind {
+            MemberKind::Claiming(claiming) => {
+                for stream in claiming.streams.all().filter(|stream| delivers_to_replaced(&stream.name)) {
+                    stream.queue.do_send(ActorReplaced);
+                }
+            }
+            #[cfg(feature = "share")]
+            MemberKind::Sharing(sharing) => {
+                for stream in sharing.streams().filter(|stream| delivers_to_replaced(&stream.name)) {
+                    stream.actor.do_send(ActorReplaced);
+                }
             }
         }
     }

@@ -5,14 +5,14 @@ use std::time::SystemTime;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::config::IsolationLevel;
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 
 use crate::actors::offset_committer::SeekError;
 use crate::actors::stream_queue::{SeekTarget, StreamSeek, TakenBack};
 use crate::base::clock;
-use crate::services::admin::KafkaAdmin;
 use crate::services::rebalance_listener::BeforeStartingPartitions;
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::kind::MemberKind;
 use crate::system::consumer_system::recovery::{Outcome, Reason, Recovery, refuse_seek_behind_state};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
@@ -27,14 +27,6 @@ pub struct Seek {
 }
 
 impl Parts {
-    /// An admin client with the isolation level at which the member reads `topic`, so that both see the same
-    /// end of a log. A retry topic is read with `read_committed`.
-    pub(super) fn admin_for(&self, topic: &str) -> KafkaAdmin {
-        let read_committed = self.config.isolation_level == IsolationLevel::ReadCommitted
-            || self.writing.delays.contains_key(topic);
-        KafkaAdmin::with(self.client()).with_read_committed(read_committed)
-    }
-
     /// The offset for the target of a seek, which the partition's leader may have to look up.
     async fn offset_of(&self, partition: TopicPartition, target: SeekTarget) -> Result<i64, SeekError> {
         let time = match target {
@@ -53,7 +45,7 @@ impl Parts {
 }
 
 /// A seek, and whether it may act as a skip.
-#[derive(Message, Clone)]
+#[derive(Message)]
 #[rtype(result = "Result<(), SeekError>")]
 struct SeekRequest {
     seek: Seek,
@@ -79,6 +71,37 @@ impl Handler<OffsetAt> for ConsumerSystem {
 }
 
 impl ConsumerHandle {
+    /// Moves a partition backwards or forwards, so that the next record delivered is the first at or after
+    /// `offset`. In a loop that pulls the partition, use
+    /// [`KafkaStream::seek`](crate::KafkaStream::seek), because this call would wait for the loop's own
+    /// record.
+    ///
+    /// A seek to just past a record that holds up the partition is a [`skip`](Self::skip) of that record, so
+    /// unfinished records before it are still delivered. The same holds for an
+    /// [unreadable](crate::ConsumeError) batch. If that record has succeeded meanwhile and an earlier one has
+    /// not, the seek gives up nothing. [`seek_exactly`](Self::seek_exactly) always moves.
+    ///
+    /// A member also remembers for ten minutes which record its health has reported. If that was 57 and the
+    /// partition is then rewound to 40, a seek to 58 gives up only 57. On a new owner, the same call drops 40
+    /// to 57.
+    ///
+    /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled.
+    ///
+    /// With automatic commits the new position is committed at once, otherwise by your next commit. The
+    /// committed offset may decrease. `auto.offset.reset` applies to an offset before the log's start, and
+    /// one beyond its end by default stops the partition.
+    ///
+    /// While the partition waits for `on_assigned` or a rebalance listener, the seek sets where it starts,
+    /// and overrules their offset. The partition still waits for their answer.
+    ///
+    /// # Errors
+    /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position
+    /// could not be committed. The partition then keeps its old position; see [`SeekError::NotStored`].
+    pub async fn seek(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
+        let seek = Seek { partition: TopicPartition::new(topic, partition), offset };
+        self.request_seek(SeekRequest { seek, may_skip: true }).await
+    }
+
     /// Moves a partition like [`seek`](Self::seek), but is never a [`skip`](Self::skip): no record before
     /// `offset` is delivered afterwards. In a loop that pulls the partition, use
     /// [`KafkaStream::seek`](crate::KafkaStream::seek), because this call would wait for the loop's own
@@ -182,33 +205,25 @@ impl Handler<SeekRequest> for ConsumerSystem {
     fn handle(&mut self, request: SeekRequest, _: &mut Self::Context) -> Self::Result {
         let partition = request.seek.partition.clone();
 
-        #[cfg(feature = "share")]
-        if let Some(sharing) = &self.parts.sharing {
-            // a share group has no position to move, so only a seek that is a skip can succeed
-            if request.may_skip {
-                let added = self.added_members.iter().filter_map(|member| member.sharing.upgrade());
-
-                for sharing in std::iter::once(Arc::clone(sharing)).chain(added) {
-                    let Some(share) = sharing.of(&partition) else { continue };
-
-                    let is_skipped = share.skip_to(&partition, request.seek.offset);
-                    if is_skipped {
-                        return Box::pin(fut::ready(Ok(())));
-                    }
-                }
+        let claiming = match &*self.kind {
+            MemberKind::Claiming(claiming) => Arc::clone(claiming),
+            #[cfg(feature = "share")]
+            MemberKind::Sharing(_) => {
+                let SeekRequest { seek, may_skip } = request;
+                let is_skipped = may_skip && self.member.skip_in_share_group(&partition, seek.offset);
+                let outcome = if is_skipped { Ok(()) } else { Err(SeekError::ShareGroup(partition)) };
+                return Box::pin(fut::ready(outcome));
             }
+        };
 
-            return Box::pin(fut::ready(Err(SeekError::ShareGroup(partition))));
-        }
-
-        self.remove_ended_members();
-        let parts = Arc::clone(&self.parts);
-        let added = self.added_members.clone();
+        // the application can send a `Seek` to this actor itself, so the handle cannot choose the owner
+        let owner = self.member.owner_of(&partition);
+        let added_owner = owner.filter(|owner| owner.address() != self.member.address());
         let sought = async move {
             let taken_back = None;
-            match seek_own(&parts, request.clone(), taken_back).await {
-                Err(SeekError::NotOwned(_)) => seek_in_added(&added, request).await,
-                outcome => outcome,
+            match added_owner {
+                Some(owner) => owner.request_seek(request).await,
+                None => seek_own(&claiming, request, taken_back).await,
             }
         };
 
@@ -225,8 +240,10 @@ impl Handler<StreamSeek> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, seek: StreamSeek, ctx: &mut Self::Context) {
+        let Some(claiming) = self.kind.claiming() else { return };
+
         let StreamSeek { partition, target, taken_back, reply } = seek;
-        let sought = seek_for_stream(Arc::clone(&self.parts), partition.clone(), target, taken_back);
+        let sought = seek_for_stream(Arc::clone(claiming), partition.clone(), target, taken_back);
 
         ctx.spawn(sought.into_actor(self).map(move |outcome, this, _| {
             if outcome.is_ok() {
@@ -240,15 +257,15 @@ impl Handler<StreamSeek> for ConsumerSystem {
 
 /// Seeks for the loop that pulls the partition, and returns the new offset.
 async fn seek_for_stream(
-    parts: Arc<Parts>,
+    claiming: Arc<Claiming>,
     partition: TopicPartition,
     target: SeekTarget,
     taken_back: Option<TakenBack>,
 ) -> Result<i64, SeekError> {
     let sought = async {
-        let offset = parts.offset_of(partition.clone(), target).await?;
+        let offset = claiming.offset_of(partition.clone(), target).await?;
         let request = SeekRequest { seek: Seek { partition: partition.clone(), offset }, may_skip: false };
-        seek_own(&parts, request, taken_back.clone()).await?;
+        seek_own(&claiming, request, taken_back.clone()).await?;
         Ok(offset)
     };
     let outcome = sought.await;
@@ -256,30 +273,18 @@ async fn seek_for_stream(
     // The stream closed its claim before it asked for the seek. If the seek failed before it replaced that
     // claim, the partition needs a new one to deliver again.
     if let Some(taken_back) = taken_back
-        && let Some(claim) = parts.registry.get(&partition)
+        && let Some(claim) = claiming.registry.get(&partition)
         && Arc::ptr_eq(&claim, &taken_back.claim)
     {
-        Recovery::new(&parts, claim, Reason::Redelivery).with_taken_back(Some(taken_back)).run().await;
+        Recovery::new(&claiming, claim, Reason::Redelivery).with_taken_back(Some(taken_back)).run().await;
     }
 
     outcome
 }
 
-/// Forwards the seek to the added member that owns the partition.
-async fn seek_in_added(added: &[ConsumerHandle], request: SeekRequest) -> Result<(), SeekError> {
-    for member in added {
-        match member.request_seek(request.clone()).await {
-            Err(SeekError::NotOwned(_) | SeekError::NotRunning(_)) => {}
-            outcome => return outcome,
-        }
-    }
-
-    Err(SeekError::NotOwned(request.seek.partition))
-}
-
 /// Moves a partition that this member owns. Added members are not asked.
 async fn seek_own(
-    parts: &Parts,
+    claiming: &Claiming,
     request: SeekRequest,
     taken_back: Option<TakenBack>,
 ) -> Result<(), SeekError> {
@@ -288,7 +293,7 @@ async fn seek_own(
         return Err(SeekError::Negative { partition, offset });
     }
 
-    let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
+    let Some(claim) = claiming.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
 
     // If the output of record 10 is rejected, 11 and 12 may be handled already. A seek to 11 then skips 10,
     // and counts nothing twice, because their transaction cannot commit.
@@ -303,7 +308,7 @@ async fn seek_own(
     }
 
     let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };
-    match Recovery::new(parts, claim, reason).with_taken_back(taken_back).run().await {
+    match Recovery::new(claiming, claim, reason).with_taken_back(taken_back).run().await {
         Outcome::Done | Outcome::NotBlocking => Ok(()),
         Outcome::NotOwned => Err(SeekError::NotOwned(partition)),
         Outcome::SeekFailed(error) => Err(error),

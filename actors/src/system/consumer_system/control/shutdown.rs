@@ -19,8 +19,10 @@ use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, Outbox, OwnedPartition};
 use crate::services::rebalance_listener::ListenerEnded;
 use crate::services::topic_metadata;
-use crate::system::consumer_system::life::{Life, ShutdownOutcome};
-use crate::system::consumer_system::status::collecting::DESCRIBE_TIMEOUT;
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::kind::MemberKind;
+use crate::system::consumer_system::life::{Life, Shutdown, ShutdownOutcome};
+use crate::system::consumer_system::status::asking::{DESCRIBE_TIMEOUT, ask};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::system::group_view;
 
@@ -28,18 +30,6 @@ use crate::system::group_view;
 const COMMIT_AND_RELEASE: Duration = Duration::from_secs(5);
 /// The time reserved for closing the session.
 const SESSION_CLOSE: Duration = Duration::from_secs(2);
-
-/// Starts a shutdown, and replies as soon as it has begun. A second message can only bring the deadline
-/// forward. Use [`ConsumerHandle::shutdown`] to wait for completion.
-#[derive(Message, Clone, Debug)]
-#[rtype(result = "()")]
-pub struct Shutdown {
-    /// The time limit, as in [`ConsumerHandle::shutdown_within`]. With `None`, each step has its usual
-    /// timeout.
-    pub within: Option<Duration>,
-    /// The reason to log.
-    pub why: &'static str,
-}
 
 /// The reason logged when the application requests the shutdown.
 const BY_APPLICATION: &str = "the application";
@@ -95,8 +85,10 @@ impl ConsumerSystem {
             return;
         }
 
-        self.parts.coordinator.do_send(coordinator::Shutdown { drain: max_drain_time(within) });
-        for member in &self.added_members {
+        if let Some(claiming) = self.kind.claiming() {
+            claiming.coordinator.do_send(coordinator::Shutdown { drain: max_drain_time(within) });
+        }
+        for member in self.member.added.known() {
             member.system.do_send(Shutdown { within: Some(within), why });
         }
     }
@@ -104,18 +96,19 @@ impl ConsumerSystem {
     /// Shuts down this member and its added members at the same time, and then stops this actor.
     fn leave(&mut self, Shutdown { within, why }: Shutdown) -> ResponseActFuture<Self, ()> {
         tracing::info!(why, ?within, "leaving the group");
-        self.monitor.begin_shutdown(&self.parts, self.stop_guard.life());
+        self.monitor.begin_shutdown(&self.kind, self.stop_guard.life());
 
         // keep the added members: their draining handlers may still commit through this member's handle
-        let added = self.added_members.clone();
+        let added = self.member.added.known();
         let others = async move {
             tasks::join_all(added.iter().map(|member| async move { member.leave(within, why).await })).await
         };
-        let own = leave_group(Arc::clone(&self.parts), within, Arc::clone(self.stop_guard.life()));
+        let life = Arc::clone(self.stop_guard.life());
+        let own = leave_group(Arc::clone(&self.parts), Arc::clone(&self.kind), within, life);
         let all = async move { tokio::join!(own, others) };
 
         Box::pin(all.into_actor(self).map(|((), others), this, ctx| {
-            this.monitor.end_shutdown(&this.parts);
+            this.monitor.end_shutdown(&this.kind);
 
             let life = this.stop_guard.life();
             for outcome in others {
@@ -174,34 +167,53 @@ fn time_needed(config: &ConsumerConfig, is_connected: bool) -> Duration {
 
 /// Runs the shutdown steps. A dead or hung actor cannot block them: closing the session releases whatever
 /// remains.
-async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life>) {
+async fn leave_group(parts: Arc<Parts>, kind: Arc<MemberKind>, within: Option<Duration>, life: Arc<Life>) {
     let begun = Instant::now();
     life.stopped.bring_forward(begun + within.unwrap_or(parts.config.shutdown_timeout));
 
-    let has_zookeeper = parts.config.zookeeper().is_some();
-    let status = timeout(DESCRIBE_TIMEOUT, parts.session.send(zk_session::Describe)).await;
-    let is_connected = matches!(status, Ok(Ok(status)) if status.state == SessionState::Connected);
-
-    let needed = time_needed(&parts.config, is_connected || !has_zookeeper);
+    let is_connected = match kind.claiming() {
+        Some(claiming) if parts.config.zookeeper().is_some() => is_connected_to_zookeeper(claiming).await,
+        _ => true,
+    };
+    let needed = time_needed(&parts.config, is_connected);
     let total = within.map_or(needed, |within| within.min(needed));
     set_deadlines(&life, begun, total);
     let drain = parts.config.drain_timeout.min(max_drain_time(total));
 
-    #[cfg(feature = "share")]
-    if let Some(sharing) = &parts.sharing {
-        sharing.leave(&life, begun + drain).await;
+    match &*kind {
+        MemberKind::Claiming(claiming) => {
+            release_claims(claiming, drain, &life).await;
+            stop_children(claiming);
+            stop_group_reader(&parts);
+            close_sessions(claiming, &life).await;
+        }
+        #[cfg(feature = "share")]
+        MemberKind::Sharing(sharing) => {
+            sharing.leave(&life, begun + drain).await;
+            stop_group_reader(&parts);
+        }
     }
 
-    // taken before the release removes the claims from the registry
-    let claims = parts.registry.committable();
-    let released = life.released.bound(parts.coordinator.send(coordinator::Shutdown { drain })).await;
+    tracing::info!("consumer system left the group");
+}
 
-    report_unfinished(&parts, &claims, &life);
-    report_open_records(&claims, &life);
-    if let Some(why) = parts.listener.as_ref().and_then(|listener| listener.shutdown_failure()) {
+async fn is_connected_to_zookeeper(claiming: &Claiming) -> bool {
+    let session = ask(claiming.session.send(zk_session::Describe)).await;
+    session.is_some_and(|session| session.status.state == SessionState::Connected)
+}
+
+/// Gives the handlers the time `drain`, commits and releases the partitions, and reports what is unfinished.
+async fn release_claims(claiming: &Claiming, drain: Duration, life: &Life) {
+    // taken before the release removes the claims from the registry
+    let claims = claiming.registry.committable();
+    let released = life.released.bound(claiming.coordinator.send(coordinator::Shutdown { drain })).await;
+
+    report_unfinished(claiming, &claims, life);
+    report_open_records(&claims, life);
+    if let Some(why) = claiming.listener.as_ref().and_then(|listener| listener.shutdown_failure()) {
         life.add_to_outcome(why.clone());
         life.set_release_failure(why);
-    } else if let Some(why) = parts.listener.as_ref().and_then(|listener| listener.unanswered_shutdown()) {
+    } else if let Some(why) = claiming.listener.as_ref().and_then(|listener| listener.unanswered_shutdown()) {
         life.set_release_failure(why);
     }
 
@@ -209,51 +221,51 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
     if !matches!(released, Some(Ok(_))) && !claims.is_empty() {
         life.cut_off(format!("{} partitions were not released in time", claims.len()));
     }
+}
 
-    stop_children(&parts);
-
+async fn close_sessions(claiming: &Claiming, life: &Life) {
     let (left, closed) = tokio::join!(
-        life.closed.bound(parts.group_session.send(group_session::Leave)),
-        life.closed.bound(parts.session.send(zk_session::Shutdown)),
+        life.closed.bound(claiming.group_session.send(group_session::Leave)),
+        life.closed.bound(claiming.session.send(zk_session::Shutdown)),
     );
     if left.is_none() {
         life.cut_off(
             "the group coordinator did not respond: it keeps the member until its session expires".to_owned(),
         );
     }
-    parts.group_session.do_send(group_session::Stop);
-    if has_zookeeper && !matches!(closed, Some(Ok(true))) {
+    claiming.group_session.do_send(group_session::Stop);
+    if claiming.config.zookeeper().is_some() && !matches!(closed, Some(Ok(true))) {
         life.cut_off("the zookeeper session is not closed: its nodes stay until it expires".to_owned());
     }
-
-    tracing::info!("consumer system left the group");
 }
 
-fn stop_children(parts: &Parts) {
+fn stop_children(claiming: &Claiming) {
     // the open records of a claim that was not released would keep a pull from seeing the end of its stream
-    for claim in &parts.registry.committable() {
+    for claim in &claiming.registry.committable() {
         claim.positions.with(Outbox::retire);
     }
 
-    for stream in parts.streams.all() {
+    for stream in claiming.streams.all() {
         stream.queue.do_send(stream_queue::Stop);
         stream.queue.clear();
     }
 
-    parts.metadata.do_send(topic_metadata::Stop);
-    parts.fetchers.do_send(fetcher_manager::Stop);
+    claiming.metadata.do_send(topic_metadata::Stop);
+    claiming.fetchers.do_send(fetcher_manager::Stop);
 
-    parts.committer.do_send(offset_committer::Stop);
+    claiming.committer.do_send(offset_committer::Stop);
     // an empty slot stops pending commits from waiting for a restart
-    parts.committer.clear();
+    claiming.committer.clear();
+}
 
+fn stop_group_reader(parts: &Parts) {
     parts.group_reader.do_send(group_view::Stop);
     parts.group_reader.clear();
 }
 
 /// Reports the records that the next owner will handle again.
-fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life) {
-    let automatic = parts.commits_automatically();
+fn report_unfinished(claiming: &Claiming, claims: &[Arc<OwnedPartition>], life: &Life) {
+    let automatic = claiming.commits_automatically();
 
     for claim in claims {
         let partition = &claim.topic_partition;

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
-use tokio::time::timeout;
 
 use super::actions::{Action, ActionError};
-use crate::data::record::{ReadOptions, Record};
 use crate::data::registry::OwnedPartition;
-use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::kind::Holding;
 use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Reason, Recovery};
-use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// Why [`ConsumerHandle::skip`] has given up no record.
 #[derive(Debug, thiserror::Error)]
@@ -111,7 +110,8 @@ impl ConsumerHandle {
         let partition = TopicPartition::new(topic, partition);
         let skip = Skip { partition: partition.clone(), offset };
 
-        self.system.send(skip).await.unwrap_or(Err(SkipError::NotRunning(partition)))
+        let reply = self.send_to_owner(&partition, skip).await;
+        reply.unwrap_or(Err(SkipError::NotRunning(partition)))
     }
 
     /// Says that the record which the failure policy holds at `offset` fails by its own fault, and not by an
@@ -126,7 +126,7 @@ impl ConsumerHandle {
     /// [`SkipError::NotOwned`], [`SkipError::NotHeld`] and [`SkipError::NotRunning`].
     pub async fn give_up_held(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SkipError> {
         let partition = TopicPartition::new(topic, partition);
-        let Some(owner) = self.local_owner(&partition).await else {
+        let Some(owner) = self.owner_of(&partition) else {
             return Err(SkipError::NotOwned(partition));
         };
 
@@ -149,7 +149,7 @@ impl ConsumerHandle {
     /// nothing.
     pub async fn skip_timer(&self, topic: &str, partition: i32, timer: u32) -> Result<(), SkipError> {
         let partition = TopicPartition::new(topic, partition);
-        let Some(claim) = self.find(|member| member.registry.get(&partition)).await else {
+        let Some(claim) = self.claim_of(&partition) else {
             return Err(SkipError::NotOwned(partition));
         };
 
@@ -162,20 +162,13 @@ impl Handler<Skip> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), SkipError>>;
 
     fn handle(&mut self, Skip { partition, offset }: Skip, _: &mut Self::Context) -> Self::Result {
-        #[cfg(feature = "share")]
-        if let Some(share) = self.parts.sharing.as_ref().and_then(|sharing| sharing.of(&partition)) {
-            return Box::pin(fut::ready(share.skip(partition, offset)));
-        }
+        let skipped = match self.kind.holding(&partition) {
+            Some(Holding::Claim(claiming, claim)) => skip(claiming, claim, offset),
+            #[cfg(feature = "share")]
+            Some(Holding::Share(share)) => return Box::pin(fut::ready(share.skip(partition, offset))),
+            None => return Box::pin(fut::ready(Err(SkipError::NotOwned(partition)))),
+        };
 
-        self.remove_ended_members();
-        // a member that was added at runtime serves its own partitions
-        if let Some(owner) = self.added_members.iter().find(|member| member.reads(&partition)).cloned() {
-            return Box::pin(fut::wrap_future(async move {
-                owner.skip(&partition.topic, partition.partition, offset).await
-            }));
-        }
-
-        let skipped = skip(Arc::clone(&self.parts), partition.clone(), offset);
         Box::pin(skipped.into_actor(self).map(move |outcome, this, _| {
             if outcome.is_ok() {
                 this.monitor.position_changed(&partition);
@@ -185,9 +178,9 @@ impl Handler<Skip> for ConsumerSystem {
     }
 }
 
-async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Result<(), SkipError> {
+async fn skip(claiming: Arc<Claiming>, claim: Arc<OwnedPartition>, offset: i64) -> Result<(), SkipError> {
+    let partition = claim.topic_partition.clone();
     let not_blocking = || SkipError::NotBlocking { partition: partition.clone(), offset };
-    let claim = parts.registry.get(&partition).ok_or_else(|| SkipError::NotOwned(partition.clone()))?;
     if claim.credit.has_lost_actor() {
         return Err(SkipError::ActorEnded(partition));
     }
@@ -206,41 +199,9 @@ async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Resu
         return Err(SkipError::UnreadableBatch { partition, offset, resume_at: input.offsets.end });
     }
 
-    match Recovery::new(&parts, claim, Reason::GiveUp(input, GiveUpKind::ManualSkip)).run().await {
+    match Recovery::new(&claiming, claim, Reason::GiveUp(input, GiveUpKind::ManualSkip)).run().await {
         Outcome::Done => Ok(()),
         Outcome::NotOwned => Err(SkipError::NotOwned(partition.clone())),
         Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking()),
-    }
-}
-
-impl Parts {
-    /// Fetches the record at `offset` from its leader, for a dead letter, a give-up count or a preview. The
-    /// stream may no longer have it.
-    pub(crate) async fn read_again(&self, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
-        let mut options = PartitionReadOptions {
-            backoff: self.config.refresh_leader_backoff,
-            until: ReadUntil::Offset(offset + 1),
-            read: ReadOptions::from(&*self.config),
-            ..Default::default()
-        };
-        // the reader must manage every record that the fetchers do
-        let limit_of_fetchers = i32::try_from(self.config.decompressed_batch_max_bytes).unwrap_or(i32::MAX);
-        options.most_fetch_bytes = options.most_fetch_bytes.max(limit_of_fetchers);
-
-        let start = [(claim.topic_partition.clone(), StartAt::Offset(offset))];
-        let first_record =
-            async { KafkaAdmin::with(self.client()).read_partitions(start, options).await.next().await };
-
-        let why = match timeout(self.config.socket_timeout, Box::pin(first_record)).await {
-            // in a recreated topic, this offset belongs to another record
-            Ok(Some(Ok(record))) if record.offset() == offset && !claim.commits.may_be_outdated() => {
-                return Ok(record);
-            }
-            Ok(Some(Err(error))) => error.to_string(),
-            Ok(_) => "it is no longer in the log; skip it".to_owned(),
-            Err(_) => "its leader has not responded".to_owned(),
-        };
-
-        Err(format!("the record at offset {offset} cannot be read: {why}"))
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn watch(ctx: &mut Ctx) {
     let mut counted = GivenUp::default();
 
     ctx.run_interval(INTERVAL, move |system, _| {
-        let streams = system.parts.describe_streams();
+        let streams = system.kind.describe_streams();
         let total = GivenUp {
             skipped: streams.iter().map(|stream| stream.skipped).sum(),
             dead_letters: streams.iter().map(|stream| stream.dead_letters).sum(),

@@ -25,6 +25,7 @@ mod stuck;
 mod uncommitted;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -33,6 +34,7 @@ use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::health::Fault;
 use kafka_troupe_proto::schemas::status::v1::OwnedPartition;
 
+use super::kind::MemberKind;
 use super::life::Life;
 use super::{ConsumerSystem, Parts, Status};
 use crate::clients::brokers::ClusterClient;
@@ -71,27 +73,33 @@ impl Monitor {
         }
     }
 
-    /// Starts the checks that need no connection.
-    pub(super) fn start(parts: &Parts, ctx: &mut Ctx) {
+    /// Starts the checks that need no connection. Most are about claims, which a share group lacks.
+    pub(super) fn start(parts: &Parts, kind: &MemberKind, ctx: &mut Ctx) {
         StuckHandlers::watch(parts, ctx);
-        Stalls::watch(ctx);
-        Settling::watch(ctx);
         NamedTopics::watch_subscribed(parts, ctx);
-        NamedTopics::watch_co_partitioned(parts, ctx);
         given_up::watch(ctx);
+
+        let Some(claiming) = kind.claiming() else { return };
+        Stalls::watch(Arc::clone(claiming), ctx);
+        Settling::watch(ctx);
+        NamedTopics::watch_co_partitioned(Arc::clone(claiming), ctx);
         open_transactions::watch(ctx);
-        Uncommitted::watch(parts, ctx);
+        Uncommitted::watch(Arc::clone(claiming), ctx);
         LagRefresh::watch(ctx);
     }
 
     /// Makes a last check while the member still has its partitions.
-    pub(super) fn begin_shutdown(&mut self, parts: &Parts, life: &Life) {
-        self.uncommitted.update(parts, life);
+    pub(super) fn begin_shutdown(&mut self, kind: &MemberKind, life: &Life) {
+        if let Some(claiming) = kind.claiming() {
+            self.uncommitted.update(claiming, life);
+        }
     }
 
     /// Logs what the next start will repeat.
-    pub(super) fn end_shutdown(&self, parts: &Parts) {
-        self.uncommitted.log_at_end(parts);
+    pub(super) fn end_shutdown(&self, kind: &MemberKind) {
+        if let Some(claiming) = kind.claiming() {
+            self.uncommitted.log_at_end(claiming);
+        }
     }
 
     /// Starts the checks that ask the brokers, which the member knows once it has joined.

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::Ctx;
 use crate::base::sync::lock;
 use crate::clients::brokers::topic_settings::Keeping;
+use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// The interval between checks of the subscribed topics, which need no request.
@@ -103,15 +104,16 @@ impl NamedTopics {
         });
     }
 
-    pub(super) fn watch_co_partitioned(parts: &Parts, ctx: &mut Ctx) {
-        if parts.co_partitioned.is_empty() {
+    pub(super) fn watch_co_partitioned(claiming: Arc<Claiming>, ctx: &mut Ctx) {
+        if claiming.co_partitioned.is_empty() {
             return;
         }
 
         let mut last_together = Instant::now();
         ctx.run_interval(CHECK_INTERVAL, move |system, _| {
-            let Parts { co_partitioned, registry, config, .. } = &*system.parts;
-            let mut separation = co_partitioned.iter().find_map(|set| set.separation(registry, config));
+            let Parts { registry, config, .. } = &*system.parts;
+            let mut separation =
+                claiming.co_partitioned.iter().find_map(|set| set.separation(registry, config));
             if separation.is_none() {
                 last_together = Instant::now();
             } else if last_together.elapsed() < GRACE {

@@ -86,7 +86,7 @@ impl Handler<ReachOfGroup> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Reach>;
 
     fn handle(&mut self, question: ReachOfGroup, _: &mut Ctx) -> Self::Result {
-        let session = self.parts.session.clone();
+        let session = self.kind.claiming().map(|claiming| claiming.session.clone()).unwrap_or_default();
         let brokers = KafkaAdmin::with(self.parts.client());
 
         let asking = async move {

@@ -31,6 +31,7 @@ use crate::actors::zk_session::ReadData;
 use crate::base::clock;
 use crate::data::registry::OwnedPartition;
 use crate::services::admin::KafkaAdmin;
+use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// The interval between checks.
@@ -191,8 +192,8 @@ impl Stalls {
         }
     }
 
-    pub(super) fn watch(ctx: &mut Ctx) {
-        ctx.run_interval(CHECK_INTERVAL, |system, ctx| system.monitor.stalls.check(&system.parts, ctx));
+    pub(super) fn watch(claiming: Arc<Claiming>, ctx: &mut Ctx) {
+        ctx.run_interval(CHECK_INTERVAL, move |system, ctx| system.monitor.stalls.check(&claiming, ctx));
     }
 
     /// The offsets at the ends of logs from which the cleaner has removed all batches.
@@ -207,10 +208,10 @@ impl Stalls {
         tails.map(|(key, waiting)| (key.clone(), waiting.position..waiting.end)).collect_tree()
     }
 
-    fn check(&mut self, parts: &Parts, ctx: &mut Ctx) {
-        let limit = stall_limit(parts);
+    fn check(&mut self, claiming: &Claiming, ctx: &mut Ctx) {
+        let limit = stall_limit(claiming);
         self.waiting.retain(|_, waiting| {
-            let continues = waiting.continues() && parts.recent_restart(&waiting.claim).is_none();
+            let continues = waiting.continues() && claiming.recent_restart(&waiting.claim).is_none();
             let stall = waiting.diagnose(limit);
             waiting.report(if continues { stall } else { None });
             continues
@@ -219,8 +220,8 @@ impl Stalls {
         let mut asked_topics = BTreeSet::new();
         let now = Instant::now();
         let is_waiting =
-            |claim: &OwnedPartition| waits_at(claim).is_some() && parts.recent_restart(claim).is_none();
-        for claim in parts.registry.matching(is_waiting) {
+            |claim: &OwnedPartition| waits_at(claim).is_some() && claiming.recent_restart(claim).is_none();
+        for claim in claiming.registry.matching(is_waiting) {
             let Some(new_wait) = FetchWait::of(claim) else { continue };
             let key = new_wait.claim.topic_partition.clone();
             let waiting = self.waiting.entry(key.clone()).or_insert(new_wait);
@@ -233,7 +234,7 @@ impl Stalls {
 
                 let is_first_of_topic = asked_topics.insert(Arc::clone(&key.topic));
                 if is_first_of_topic {
-                    Self::read_cleanup_policy(parts, key, ctx);
+                    Self::read_cleanup_policy(claiming, key, ctx);
                 }
             }
         }
@@ -241,9 +242,9 @@ impl Stalls {
 
     /// Finds out whether the partition's topic is compacted. Asks ZooKeeper, and the brokers if that read
     /// fails.
-    fn read_cleanup_policy(parts: &Parts, key: TopicPartition, ctx: &mut Ctx) {
-        let read = parts.session.send(ReadData { path: paths::topic_config(&key.topic), watch: false });
-        let brokers = KafkaAdmin::with(parts.client());
+    fn read_cleanup_policy(claiming: &Claiming, key: TopicPartition, ctx: &mut Ctx) {
+        let read = claiming.session.send(ReadData { path: paths::topic_config(&key.topic), watch: false });
+        let brokers = KafkaAdmin::with(claiming.client());
         let name = Arc::clone(&key.topic);
         let is_compacted = async move {
             match read.await {

@@ -3,6 +3,7 @@
 //! Settings for rdkafka often have `enable.auto.commit=false`, because its loops commit by hand. A handler
 //! that takes over those settings commits nothing. The user has chosen this, so the member stays ready.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 
 use super::Ctx;
 use crate::data::registry::OwnedPartition;
-use crate::system::consumer_system::Parts;
+use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::life::Life;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -32,14 +33,14 @@ pub(super) enum Uncommitted {
 }
 
 impl Uncommitted {
-    pub(super) fn watch(parts: &Parts, ctx: &mut Ctx) {
-        if parts.commits_automatically() {
+    pub(super) fn watch(claiming: Arc<Claiming>, ctx: &mut Ctx) {
+        if claiming.commits_automatically() {
             return;
         }
 
-        ctx.run_interval(CHECK_INTERVAL, |system, _| {
+        ctx.run_interval(CHECK_INTERVAL, move |system, _| {
             let uncommitted = &mut system.monitor.uncommitted;
-            uncommitted.update(&system.parts, system.stop_guard.life());
+            uncommitted.update(&claiming, system.stop_guard.life());
 
             if let Self::Since { first, is_logged } = uncommitted
                 && first.elapsed() >= FIRST_COMMIT_WITHIN
@@ -52,10 +53,10 @@ impl Uncommitted {
     }
 
     /// Brings the state up to date with the claims and the committer.
-    pub(super) fn update(&mut self, parts: &Parts, life: &Life) {
-        let claims = parts.registry.all();
-        let is_attended = parts.commits_automatically()
-            || parts.inherited.has_requested_commit()
+    pub(super) fn update(&mut self, claiming: &Claiming, life: &Life) {
+        let claims = claiming.registry.all();
+        let is_attended = claiming.commits_automatically()
+            || claiming.inherited.has_requested_commit()
             || life.is_job()
             || claims.iter().any(|claim| stores_own_offset(claim));
 
@@ -73,8 +74,8 @@ impl Uncommitted {
     }
 
     /// Logs the repeat that follows a shutdown, unless `on_revoked` or a listener has just committed.
-    pub(super) fn log_at_end(&self, parts: &Parts) {
-        if matches!(self, Self::Since { .. }) && !parts.inherited.has_requested_commit() {
+    pub(super) fn log_at_end(&self, claiming: &Claiming) {
+        if matches!(self, Self::Since { .. }) && !claiming.inherited.has_requested_commit() {
             tracing::warn!("{ADVICE}");
         }
     }

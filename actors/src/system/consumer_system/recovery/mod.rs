@@ -21,8 +21,8 @@ use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
 
-use super::{Parts, SeekError};
-use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip, CommitStart};
+use super::claiming::Claiming;
+use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip, CommitStart, SeekError};
 use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
 
@@ -80,7 +80,7 @@ pub(super) enum Outcome {
 
 /// The replacement of one claim.
 pub(super) struct Recovery<'a> {
-    parts: &'a Parts,
+    claiming: &'a Claiming,
     claim: Arc<OwnedPartition>,
     reason: Reason,
     /// Set if the loop that pulls the partition has asked for this recovery.
@@ -88,8 +88,8 @@ pub(super) struct Recovery<'a> {
 }
 
 impl<'a> Recovery<'a> {
-    pub(super) fn new(parts: &'a Parts, claim: Arc<OwnedPartition>, reason: Reason) -> Self {
-        Self { parts, claim, reason, taken_back: None }
+    pub(super) fn new(claiming: &'a Claiming, claim: Arc<OwnedPartition>, reason: Reason) -> Self {
+        Self { claiming, claim, reason, taken_back: None }
     }
 
     /// Makes the drain neither wait for the record that a pulled stream has taken back, nor acknowledge it. A
@@ -127,7 +127,7 @@ impl<'a> Recovery<'a> {
             if let Reason::GiveUp(record, _) = &mut self.reason {
                 record.note_success_under(&self.claim);
             }
-            match self.parts.registry.get(self.partition()) {
+            match self.claiming.registry.get(self.partition()) {
                 Some(successor) => self.claim = successor,
                 None => return Outcome::NotOwned,
             }
@@ -151,7 +151,7 @@ impl<'a> Recovery<'a> {
 
     /// Ends the claim's deliveries, and waits for as much of its running work as the reason requires.
     async fn close_and_drain(&mut self) {
-        let limit = self.parts.config.drain_timeout;
+        let limit = self.claiming.config.drain_timeout;
 
         match self.reason {
             Reason::StreamRestart => self.claim.gate.close(),
@@ -210,7 +210,7 @@ impl<'a> Recovery<'a> {
 
         let passed = self.claim.finish_held_before(target);
         if passed > 0 {
-            self.claim.output_flushed(self.parts.config.drain_timeout).await;
+            self.claim.output_flushed(self.claiming.config.drain_timeout).await;
         }
     }
 
@@ -259,7 +259,7 @@ impl<'a> Recovery<'a> {
                 self.install(self.claim.redelivering(*offset, passed.clone()), Outcome::Done)
             }
             Reason::GiveUp(record, kind) => self.give_up(record, kind).await,
-            Reason::Abort if self.parts.is_stopping() => None,
+            Reason::Abort if self.claiming.is_stopping() => None,
             Reason::Abort => {
                 let copy = self.claim.renewed();
                 // the records before one that has stopped the partition must be delivered again too
@@ -278,7 +278,7 @@ impl<'a> Recovery<'a> {
 
     /// Returns `outcome` if the registry has accepted the copy.
     fn install(&self, copy: OwnedPartition, outcome: Outcome) -> Option<Outcome> {
-        let is_installed = self.parts.registry.renew(&self.claim, Arc::new(copy));
+        let is_installed = self.claiming.registry.renew(&self.claim, Arc::new(copy));
         is_installed.then_some(outcome)
     }
 
@@ -295,14 +295,14 @@ impl<'a> Recovery<'a> {
                 // the new one
                 let seek = CommitSeek { claim: Arc::clone(&self.claim), offset };
                 let reply = match self.reason {
-                    Reason::Start(_) => self.parts.committer.send(CommitStart(seek)).await,
-                    _ => self.parts.committer.send(seek).await,
+                    Reason::Start(_) => self.claiming.committer.send(CommitStart(seek)).await,
+                    _ => self.claiming.committer.send(seek).await,
                 };
 
                 match reply.unwrap_or(Err(CommitError::NotRunning)) {
                     Ok(Some(_)) => {
                         // forget which records were reported as holding up the partition
-                        self.parts.registry.named.forget(&partition);
+                        self.claiming.registry.named.forget(&partition);
                         tracing::info!(%partition, old, new = offset, why = "seek", "position set");
                         return Some(Outcome::Done);
                     }
@@ -403,7 +403,7 @@ impl<'a> Recovery<'a> {
         }
 
         let skip = CommitSkip(Arc::clone(&self.claim), record.clone());
-        let reply = self.parts.committer.send(skip).await;
+        let reply = self.claiming.committer.send(skip).await;
         matches!(reply, Ok(Ok(Some(_))))
     }
 
@@ -416,25 +416,25 @@ impl<'a> Recovery<'a> {
             "the record is skipped by the application or an operator"
         );
 
-        if let Some(stream) = self.parts.stream_of(&self.claim) {
+        if let Some(stream) = self.claiming.stream_of(&self.claim) {
             let records = offsets.end.abs_diff(offsets.start);
-            self.parts.streams.report_of(&stream.name).count_skipped(records, failure);
+            self.claiming.streams.report_of(&stream.name).count_skipped(records, failure);
         }
     }
 
     fn clear_queue(&self) {
-        if let Some(stream) = self.parts.stream_of(&self.claim) {
+        if let Some(stream) = self.claiming.stream_of(&self.claim) {
             stream.queue.do_send(Clear(vec![self.partition().clone()]));
         }
     }
 
     /// Starts the partition's current claim. This also resumes a stream that the failure policy has stopped.
     fn restart(&self) {
-        let Some(copy) = self.parts.registry.get(self.partition()) else { return };
+        let Some(copy) = self.claiming.registry.get(self.partition()) else { return };
 
         self.clear_queue();
-        self.parts.notify_halts(vec![Arc::clone(&copy)]);
-        self.parts.fetch_again(vec![copy]);
+        self.claiming.notify_halts(vec![Arc::clone(&copy)]);
+        self.claiming.fetch_again(vec![copy]);
     }
 }
 

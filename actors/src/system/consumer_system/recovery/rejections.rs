@@ -19,7 +19,8 @@ use crate::base::tasks;
 use crate::clients::brokers::RETRY_QUIET_PERIOD;
 use crate::data::record::Record;
 use crate::data::registry::{OwnedPartition, Rejection};
-use crate::system::consumer_system::{ConsumerSystem, Parts};
+use crate::system::consumer_system::ConsumerSystem;
+use crate::system::consumer_system::claiming::Claiming;
 
 /// The time between two checks for rejected output.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -28,8 +29,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 impl ConsumerSystem {
     /// Starts the checks, unless every failure policy leaves a partition with rejected output stopped.
-    pub(crate) fn watch_for_rejections(&self, ctx: &mut Context<Self>) {
-        let mut policies = self.parts.handlers.values().map(|handler| &handler.handling().on_failure);
+    pub(crate) fn watch_for_rejections(claiming: &Claiming, ctx: &mut Context<Self>) {
+        let mut policies = claiming.handlers.values().map(|handler| &handler.handling().on_failure);
 
         if policies.any(|policy| *policy.on_rejection() != Then::StopPartition) {
             ctx.run_later(POLL_INTERVAL, Self::settle_rejections);
@@ -38,12 +39,13 @@ impl ConsumerSystem {
 
     /// Applies the policy to each claim whose output is rejected, and then schedules the next check.
     fn settle_rejections(&mut self, ctx: &mut Context<Self>) {
-        let parts = Arc::clone(&self.parts);
+        let Some(claiming) = self.kind.claiming().cloned() else { return };
+
         // the candidates: claims that deliver nothing until more of their output is stored
-        let claims = parts.registry.matching(|claim| claim.positions.is_full() && !claim.gate.is_closed());
+        let claims = claiming.registry.matching(|claim| claim.positions.is_full() && !claim.gate.is_closed());
 
         let settled = async move {
-            let results = tasks::join_all(claims.iter().map(|claim| settle(&parts, claim))).await;
+            let results = tasks::join_all(claims.iter().map(|claim| settle(&claiming, claim))).await;
 
             let mut delay = POLL_INTERVAL;
             for (result, claim) in results.into_iter().zip(&claims) {
@@ -51,7 +53,7 @@ impl ConsumerSystem {
                 delay = RETRY_DELAY;
 
                 let partition = &claim.topic_partition;
-                let is_new_cause = parts.brokers.is_new_cause(partition, &why, RETRY_QUIET_PERIOD);
+                let is_new_cause = claiming.brokers.is_new_cause(partition, &why, RETRY_QUIET_PERIOD);
                 if is_new_cause {
                     tracing::error!(
                         %partition,
@@ -69,18 +71,18 @@ impl ConsumerSystem {
     }
 }
 
-async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<(), String> {
+async fn settle(claiming: &Claiming, claim: &Arc<OwnedPartition>) -> Result<(), String> {
     let Some(rejection) = claim.rejection() else { return Ok(()) };
-    let Some(handling) = parts.handling_of(claim) else { return Ok(()) };
-    let Some(stream) = parts.stream_of(claim) else { return Ok(()) };
+    let Some(handling) = claiming.handling_of(claim) else { return Ok(()) };
+    let Some(stream) = claiming.stream_of(claim) else { return Ok(()) };
     let Some(queue) = stream.queue.address() else { return Ok(()) };
 
-    RejectedInput { parts, claim, handling, queue, rejection }.settle().await
+    RejectedInput { claiming, claim, handling, queue, rejection }.settle().await
 }
 
 /// A record whose output, dead letter or retry cannot be stored.
 struct RejectedInput<'a> {
-    parts: &'a Parts,
+    claiming: &'a Claiming,
     claim: &'a Arc<OwnedPartition>,
     handling: &'a Handling,
     queue: Address<StreamQueue>,
@@ -148,7 +150,7 @@ impl RejectedInput<'_> {
 
     /// Builds the record's dead letter for `topic`. `None` if the member writes no letters.
     async fn letter(&self, topic: Arc<str>) -> Result<Option<Letter>, String> {
-        let Some(letters) = self.parts.dead_letters() else { return Ok(None) };
+        let Some(letters) = self.claiming.dead_letters() else { return Ok(None) };
         let record = self.read_and_count().await?;
 
         let destination = Destination::new(self.handling, &letters, topic);
@@ -158,7 +160,7 @@ impl RejectedInput<'_> {
 
     /// Reads the record again, and counts it towards `give_up_at_most`.
     async fn read_and_count(&self) -> Result<Record, String> {
-        let record = self.parts.read_again(self.claim, self.offset()).await?;
+        let record = self.claiming.read_again(self.claim, self.offset()).await?;
 
         match self.handling.count_given_up(self.claim, std::slice::from_ref(&record)) {
             Ok(()) => Ok(record),
@@ -174,7 +176,7 @@ impl RejectedInput<'_> {
         }
 
         let reason = Reason::GiveUp(self.rejection.input.clone(), kind);
-        let outcome = Recovery::new(self.parts, Arc::clone(self.claim), reason).run().await;
+        let outcome = Recovery::new(self.claiming, Arc::clone(self.claim), reason).run().await;
         matches!(outcome, Outcome::Done)
     }
 

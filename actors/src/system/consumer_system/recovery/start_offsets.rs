@@ -1,6 +1,5 @@
 //! Moves a halted claim to the start offset from `on_assigned` or a rebalance listener, and lets it deliver.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -12,7 +11,8 @@ use crate::clients::brokers::RETRY_QUIET_PERIOD;
 use crate::data::registry::OwnedPartition;
 use crate::data::start_offset::{Source, Start};
 use crate::services::rebalance_listener::StartChosen;
-use crate::system::consumer_system::{ConsumerSystem, Parts};
+use crate::system::consumer_system::ConsumerSystem;
+use crate::system::consumer_system::claiming::Claiming;
 
 /// The time until a seek that has failed is repeated. The listener has been told that it is accepted.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -21,36 +21,36 @@ impl Handler<StartChosen> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, chosen: StartChosen, ctx: &mut Self::Context) {
-        let parts = Arc::clone(&self.parts);
-        ctx.spawn(fut::wrap_future(async move { start(&parts, chosen).await }));
+        let Some(claiming) = self.kind.claiming().cloned() else { return };
+        ctx.spawn(fut::wrap_future(async move { start(&claiming, chosen).await }));
     }
 }
 
-async fn start(parts: &Parts, chosen: StartChosen) {
+async fn start(claiming: &Claiming, chosen: StartChosen) {
     if let Some(offset) = chosen.offset {
-        move_to(parts, &chosen, offset).await;
+        move_to(claiming, &chosen, offset).await;
     }
 
-    let Some(claim) = parts.registry.end_starting(&chosen.partition, &chosen.start) else { return };
-    if let Some(stream) = parts.stream_of(&claim) {
+    let Some(claim) = claiming.registry.end_starting(&chosen.partition, &chosen.start) else { return };
+    if let Some(stream) = claiming.stream_of(&claim) {
         stream.queue.do_send(Claimed(chosen.partition));
     }
 }
 
 /// Returns when the partition is at `offset`, must stay where it is, or is no longer owned.
-async fn move_to(parts: &Parts, StartChosen { partition, start, .. }: &StartChosen, offset: i64) {
+async fn move_to(claiming: &Claiming, StartChosen { partition, start, .. }: &StartChosen, offset: i64) {
     // a later start of the partition has a call of its own
-    while let Some(claim) = parts.registry.claim_of(partition, start) {
+    while let Some(claim) = claiming.registry.claim_of(partition, start) {
         let Some(reason) = reason_to_move(&claim, offset) else { return };
         let is_step = matches!(reason, Reason::Start(target) if target != offset);
 
-        match Recovery::new(parts, claim, reason).run().await {
+        match Recovery::new(claiming, claim, reason).run().await {
             Outcome::Done if is_step => {}
             Outcome::Done | Outcome::NotBlocking => return,
             // another recovery has replaced the claim, perhaps for a seek that overrules this offset
             Outcome::NotOwned => {}
             Outcome::SeekFailed(error) => {
-                if parts.brokers.is_new_cause(partition, &error.to_string(), RETRY_QUIET_PERIOD) {
+                if claiming.brokers.is_new_cause(partition, &error.to_string(), RETRY_QUIET_PERIOD) {
                     tracing::warn!(%error, "the seek to the listener's start offset has failed; retrying");
                 }
                 sleep(RETRY_DELAY).await;

@@ -1,32 +1,28 @@
-//! Assembles, starts and shuts down the actors of a member with `troupe.coordination=share`.
+//! What a member has with `troupe.coordination=share`: the actors of each subscription.
 
-mod operating;
 mod refusals;
 mod status;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::config::Coordination;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use refusals::check;
 
-use super::children::STREAM;
+use super::error::JoinError;
 use super::life::Life;
-use super::start::first_join::JoinError;
-use super::{ConsumerSystem, Parts, Subscribed};
+use super::parts::Parts;
 use crate::actors::share::{
-    Close, Launch, Leave, Member, MemberParts, Phase, ProbePermit, Refused, ShareSession, ShareStream, Stream,
+    Close, Launch, Leave, Member, MemberParts, Phase, ProbePermit, Refused, ShareSession, Stream,
 };
 use crate::actors::stream_queue::{Handling, Mode};
-use crate::base::mailbox::Address;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
 use crate::data::share_status::SharePartitionStatus;
 use crate::services::dead_letters::DeadLetters;
+use crate::system::subscription::Subscribed;
 
 /// How often a shutdown checks whether the handlers have finished.
 const DRAIN_CHECK: Duration = Duration::from_millis(5);
@@ -35,7 +31,7 @@ const LONGEST_JOIN_WAIT: Duration = Duration::from_secs(30);
 
 /// The subscriptions of a member of a share group.
 pub(crate) struct Sharing {
-    pub(crate) shares: Vec<Share>,
+    pub(crate) shares: Vec<Arc<Share>>,
 }
 
 /// The actors of one subscription.
@@ -82,6 +78,10 @@ impl Share {
 
     pub(crate) fn session_name(&self) -> String {
         session_name(&self.member.parts.name)
+    }
+
+    fn partitions(&self) -> Vec<TopicPartition> {
+        self.member.state().partitions.keys().cloned().collect()
     }
 
     /// One figure of each partition.
@@ -200,23 +200,66 @@ fn session_name(topic: &str) -> String {
     format!("share-session/{topic}")
 }
 
-impl Parts {
-    /// Adds the subscriptions' shared state, if the member belongs to a share group.
-    pub(super) fn with_sharing(mut self, all: &[Subscribed]) -> Self {
-        if self.config.coordination == Coordination::Share {
-            let probe_permit = ProbePermit::default();
-            let share = |(number, subscribed)| Share::new(&self, subscribed, probe_permit.of(number));
-            let shares = all.iter().enumerate().filter_map(share).collect();
-
-            self.sharing = Some(Arc::new(Sharing { shares }));
-        }
-        self
-    }
-}
-
 impl Sharing {
+    /// Prepares the actors of `all`, which have passed [`check`].
+    pub(super) fn new(parts: &Parts, all: &[Subscribed]) -> Self {
+        let probe_permit = ProbePermit::default();
+        let share = |(number, subscribed)| Share::new(parts, subscribed, probe_permit.of(number));
+
+        Self { shares: all.iter().enumerate().filter_map(share).map(Arc::new).collect() }
+    }
+
     pub(crate) fn streams(&self) -> impl Iterator<Item = &Arc<Stream>> {
         self.shares.iter().flat_map(|share| &share.streams)
+    }
+
+    /// The subscription that the partition is or has been assigned to.
+    pub(super) fn of(&self, key: &TopicPartition) -> Option<&Arc<Share>> {
+        self.shares.iter().find(|share| share.member.state().partitions.contains_key(key))
+    }
+
+    /// Pauses the partitions of subscribed topics, even before they are assigned, and returns the others.
+    pub(super) fn pause(&self, partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
+        self.change_subscribed(partitions, |share, key| {
+            share.member.backlog.set_pause(key, Some("paused by the application"));
+        })
+    }
+
+    /// Resumes the partitions of subscribed topics, and returns the others.
+    pub(super) fn resume(&self, partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
+        self.change_subscribed(partitions, |share, key| {
+            share.member.backlog.set_pause(key, None);
+            share.member.backlog.retry(key);
+        })
+    }
+
+    /// Applies `change` to the partitions of subscribed topics, and returns the others.
+    fn change_subscribed(
+        &self,
+        partitions: Vec<TopicPartition>,
+        change: fn(&Share, &TopicPartition),
+    ) -> Vec<TopicPartition> {
+        let mut others = Vec::new();
+
+        for key in partitions {
+            match self.shares.iter().find(|share| share.member.parts.topics.contains(&key.topic)) {
+                Some(share) => change(share, &key),
+                None => others.push(key),
+            }
+        }
+
+        others
+    }
+
+    /// Delivers the stopped records of a topic again.
+    pub(super) fn retry_topic(&self, topic: &str) {
+        for share in &self.shares {
+            for key in share.partitions() {
+                if *key.topic == *topic {
+                    share.member.backlog.retry(&key);
+                }
+            }
+        }
     }
 
     /// Waits until all subscriptions have joined. An outage fails the join only if a caller waits for its
@@ -245,38 +288,5 @@ impl Sharing {
 impl Drop for Sharing {
     fn drop(&mut self) {
         self.end();
-    }
-}
-
-impl ConsumerSystem {
-    /// Starts those sessions and streams of a share group whose names are `wanted`. Returns whether there was
-    /// any.
-    pub(super) fn start_shares(&mut self, wanted: impl Fn(&str) -> bool, ctx: &mut Context<Self>) -> bool {
-        let Some(sharing) = self.parts.sharing.clone() else { return false };
-        let mut has_started = false;
-
-        for stream in sharing.streams() {
-            let child = format!("{STREAM}{}", stream.name);
-            if !wanted(&child) {
-                continue;
-            }
-
-            has_started = true;
-            if !self.leaves_with_arbiter(&stream.name, ctx) {
-                let actor = ShareStream::new(Arc::clone(stream), self.guard(&child, ctx));
-                let arbiter = self.parts.stream_arbiters.get(&stream.name).unwrap_or(&self.parts.control);
-                let meter = self.parts.meter.child(&child);
-                stream.actor.put(Address::start(arbiter, meter, |_| actor));
-            }
-        }
-
-        for share in sharing.shares.iter().filter(|share| wanted(&share.session_name())) {
-            let actor = ShareSession::new(Arc::clone(&share.member), self.guard(&share.session_name(), ctx));
-            let meter = share.member.parts.session_meter.clone();
-            share.session.put(Address::start(&self.parts.control, meter, |_| actor));
-            has_started = true;
-        }
-
-        has_started
     }
 }

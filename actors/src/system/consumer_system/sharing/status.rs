@@ -1,7 +1,5 @@
 //! Adds the locks, stalled records and sessions of a share group to the member's status.
 
-use std::sync::Arc;
-
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::{Fault, FaultKind, GRACE, snapshot};
 use kafka_troupe_proto::schemas::status::v1::{self as status, SessionState};
@@ -13,7 +11,7 @@ use crate::base::clock::millis;
 use crate::base::tasks;
 use crate::data::registry::{Halt, HaltReason};
 use crate::data::throttling::Throttling;
-use crate::system::consumer_system::status::collecting::ask;
+use crate::system::consumer_system::status::asking::ask;
 use crate::system::consumer_system::{GroupMembership, Status};
 
 /// The offset in the status of a pause, which has no position.
@@ -28,7 +26,7 @@ impl Sharing {
     }
 
     /// Completes a status that has no partitions, session or membership.
-    pub(crate) async fn describe(self: Arc<Self>, status: &mut Status) {
+    pub(crate) async fn describe(&self, status: &mut Status) {
         let replies =
             tasks::join_all(self.shares.iter().map(|share| ask(share.session.probe(Describe)))).await;
         for (share, reply) in self.shares.iter().zip(replies) {

@@ -4,56 +4,19 @@
 use std::sync::Arc;
 
 use actix::prelude::*;
-use kafka_troupe_proto::config::ConsumerConfig;
 
 use crate::actors::coordinator::{GroupError, WaitRegistered};
 use crate::actors::offset_committer::Acceptance;
 use crate::actors::zk_session::{ConnectAgain, WaitConnected};
 use crate::base::mailbox::Address;
 use crate::clients::zookeeper::port::ConnectError;
-use crate::system::consumer_system::control::added::Added;
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::control::members::Added;
+use crate::system::consumer_system::error::{JoinError, has_shut_down};
+use crate::system::consumer_system::kind::MemberKind;
 use crate::system::consumer_system::life::Life;
 use crate::system::consumer_system::monitor::Monitor;
-use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts, Shutdown, StartError};
-
-/// The [`StartError`]s of a join, which every handle can return.
-#[derive(Clone)]
-pub(crate) enum JoinError {
-    ZooKeeper(ConnectError),
-    Group(String),
-    /// Like `Group`, if no broker has responded.
-    BrokerOutage(String),
-    WithoutGroup(String),
-    Security(String),
-    Output(String),
-}
-
-impl JoinError {
-    /// Adapts the error of a rebalance coordinator, which a member without a group has too.
-    fn for_member(self, config: &ConsumerConfig) -> Self {
-        match self {
-            Self::Group(why) | Self::BrokerOutage(why) if !config.has_group() => Self::WithoutGroup(why),
-            error => error,
-        }
-    }
-}
-
-impl From<JoinError> for StartError {
-    fn from(error: JoinError) -> Self {
-        match error {
-            JoinError::ZooKeeper(error) => Self::ZooKeeper(error.into()),
-            JoinError::Group(why) | JoinError::BrokerOutage(why) => Self::Group(why),
-            JoinError::WithoutGroup(why) => Self::WithoutGroup(why),
-            JoinError::Security(why) => Self::Security(why),
-            JoinError::Output(why) => Self::Output(why),
-        }
-    }
-}
-
-/// The error for a start or a join that a shutdown has prevented.
-pub(crate) fn has_shut_down(config: &ConsumerConfig) -> StartError {
-    JoinError::Group("the consumer system has shut down".to_owned()).for_member(config).into()
-}
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Shutdown, StartError};
 
 /// Begins to wait for the first join. The reply also shows that the children exist, which a handle relies on.
 #[derive(Message)]
@@ -64,7 +27,7 @@ impl Handler<WatchJoin> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, _: WatchJoin, ctx: &mut Self::Context) {
-        let joining = join_through_outages(Arc::clone(&self.parts), Arc::clone(self.stop_guard.life()));
+        let joining = first_join(Arc::clone(&self.kind), Arc::clone(self.stop_guard.life()));
         ctx.spawn(joining.into_actor(self).map(|joined, this, ctx| this.end_first_join(joined, ctx)));
     }
 }
@@ -98,15 +61,18 @@ impl ConsumerSystem {
     }
 }
 
-/// Repeats a join that no server has answered, unless a caller waits for its result.
-async fn join_through_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), JoinError> {
-    #[cfg(feature = "share")]
-    if let Some(sharing) = &parts.sharing {
-        return sharing.joined(&life).await;
+async fn first_join(kind: Arc<MemberKind>, life: Arc<Life>) -> Result<(), JoinError> {
+    match &*kind {
+        MemberKind::Claiming(claiming) => join_through_outages(claiming, &life).await,
+        #[cfg(feature = "share")]
+        MemberKind::Sharing(sharing) => sharing.joined(&life).await,
     }
+}
 
+/// Repeats a join that no server has answered, unless a caller waits for its result.
+async fn join_through_outages(claiming: &Claiming, life: &Life) -> Result<(), JoinError> {
     loop {
-        let joined = wait_until_registered(&parts).await;
+        let joined = wait_until_registered(claiming).await;
         let has_waiting_caller = life.awaited.receiver_count() > 0;
         if has_waiting_caller {
             return joined;
@@ -114,7 +80,7 @@ async fn join_through_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), 
 
         let why = match joined {
             Err(JoinError::ZooKeeper(ConnectError::Outage(error))) => {
-                parts.session.do_send(ConnectAgain);
+                claiming.session.do_send(ConnectAgain);
                 error.to_string()
             }
             // the rebalance coordinator retries by itself
@@ -130,19 +96,19 @@ async fn join_through_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), 
 }
 
 /// Waits for the session, the registration in the group, and the checks that need a broker.
-async fn wait_until_registered(parts: &Parts) -> Result<(), JoinError> {
+async fn wait_until_registered(claiming: &Claiming) -> Result<(), JoinError> {
     let actor_stopped = |_| {
         JoinError::Group("an internal actor stopped during startup; see the log for the cause".to_owned())
     };
 
-    if parts.config.zookeeper().is_some() {
-        let connected = parts.session.send(WaitConnected).await.map_err(actor_stopped)?;
+    if claiming.config.zookeeper().is_some() {
+        let connected = claiming.session.send(WaitConnected).await.map_err(actor_stopped)?;
         connected.map_err(JoinError::ZooKeeper)?;
     }
 
     // the more specific error takes precedence over that of the registration
-    let registered = parts.coordinator.send(WaitRegistered).await.map_err(actor_stopped)?;
-    if let Some(Err(why)) = parts.security_check.get() {
+    let registered = claiming.coordinator.send(WaitRegistered).await.map_err(actor_stopped)?;
+    if let Some(Err(why)) = claiming.security_check.get() {
         return Err(JoinError::Security(why.clone()));
     }
     registered.map_err(|error| match error {
@@ -152,8 +118,8 @@ async fn wait_until_registered(parts: &Parts) -> Result<(), JoinError> {
 
     // The transaction coordinator fails the join only by refusing the member. If it is unavailable, the wait
     // times out and the member starts anyway.
-    let decision = parts.transaction_acceptance(Acceptance::is_decided);
-    let accepted = tokio::time::timeout(parts.config.socket_timeout, decision).await;
+    let decision = claiming.writing.transaction_acceptance(Acceptance::is_decided);
+    let accepted = tokio::time::timeout(claiming.config.socket_timeout, decision).await;
     accepted.unwrap_or(Ok(())).map_err(JoinError::Output)
 }
 
@@ -210,46 +176,5 @@ impl Drop for StartGuard {
             let within = Some(self.handle.config.shutdown_timeout);
             self.handle.system.do_send(Shutdown { within, why: "the start was cancelled" });
         }
-    }
-}
-
-impl ConsumerHandle {
-    /// Waits for the first join of a [spawned](crate::system::consumer_system::Builder::spawn) member, as
-    /// [`start`](crate::system::consumer_system::Builder::start) does. Later calls return the same result at
-    /// once. Dropping the future does not affect the member.
-    ///
-    /// While this method waits, an outage of the servers fails the join, as it fails `start`. Otherwise the
-    /// member logs an error and keeps trying. The error of a join that nobody waits for is logged too.
-    ///
-    /// A member that stops before it learns its member id can delay the group's next rebalance by a session
-    /// timeout. It learns the id after one round trip, or on brokers before 2.2 when the join completes.
-    ///
-    /// # Errors
-    /// Returns the error that `start` would have returned, or [`StartError::Group`] or
-    /// [`StartError::WithoutGroup`] if the member was shut down before it joined. Either way, the member has
-    /// ended.
-    pub async fn joined(&self) -> Result<(), StartError> {
-        // while this receiver exists, `join_through_outages` returns an outage instead of retrying
-        let _waiting_caller = self.life.awaited.subscribe();
-        self.joined_eventually().await
-    }
-
-    /// Waits for the first join through any outage of the servers.
-    pub(crate) async fn joined_eventually(&self) -> Result<(), StartError> {
-        let mut joined = self.life.joined.subscribe();
-        let shutdown_finished = self.life.over();
-        tokio::select! {
-            biased;
-            _ = joined.wait_for(|joined| matches!(joined, Some(Ok(())))) => return Ok(()),
-            _ = shutdown_finished => {}
-        }
-
-        Err(self.start_error().unwrap_or_else(|| has_shut_down(&self.config)))
-    }
-
-    /// Why the first join failed, if it has.
-    pub(crate) fn start_error(&self) -> Option<StartError> {
-        let joined = self.life.joined.borrow().clone()?;
-        joined.err().map(StartError::from)
     }
 }

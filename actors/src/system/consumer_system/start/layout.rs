@@ -7,14 +7,14 @@ use actix::{Arbiter, ArbiterHandle, System};
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::ConsumerConfig;
 
-use super::ports::Ports;
 use super::stored_offsets::with_partition_actors;
 use crate::actors::stream_queue::{HandlerFactory, Handling, Streams};
 use crate::base::actor_meter::ActorMeter;
 use crate::data::registry::{Credit, StreamSettings};
 use crate::data::start_offset::Declaration;
-use crate::system::consumer_system::children::STREAM;
 use crate::system::consumer_system::life::Life;
+use crate::system::consumer_system::parts::names::STREAM;
+use crate::system::consumer_system::parts::ports::Ports;
 use crate::system::subscription::subscribed::{self, Subscribed};
 
 /// The streams, with their handler factories and arbiters by stream name.

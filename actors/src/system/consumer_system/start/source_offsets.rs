@@ -17,11 +17,12 @@ use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::builder::{OnOutage, StartError};
+use super::builder::OnOutage;
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::clients::brokers::{ClusterClient, Topics};
 use crate::services::admin::{AdminError, KafkaAdmin, KafkaMember};
 use crate::services::state::last_mark;
+use crate::system::consumer_system::StartError;
 use crate::system::subscription::subscribed::Subscribed;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -1,12 +1,12 @@
 //! The status that a member reports to the application.
 //!
-//! It is collected from the actors' replies, the registry and the `Monitor`. Health, the advice, the
-//! snapshot's reports and the dashboard's states follow from each fault's `FaultKind`, and not from its text.
+//! `control::reporting` collects it from the actors' replies, the registry and the `Monitor`. Health, the
+//! advice, the snapshot's reports and the dashboard's states follow from each fault's `FaultKind`, and not
+//! from its text.
 
-pub(super) mod collecting;
-mod partitions;
+pub(super) mod asking;
 pub(super) mod sessions;
-mod states;
+pub(super) mod states;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -16,11 +16,12 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::{Fault, Health, snapshot};
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 
-use super::{ActorMetrics, ConsumerHandle, GroupMembership, RebalanceEvents};
+use crate::actors::coordinator::RebalanceEvents;
 use crate::actors::stream_queue::HandlerStatus;
-use crate::base::sync::lock;
+use crate::base::actor_meter::ActorMetrics;
 use crate::data::share_status::ShareStatus;
 use crate::services::writer::OutputStatus;
+use sessions::GroupMembership;
 pub use states::{DueTimer, StateStatus, TimerWait};
 
 /// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later
@@ -150,12 +151,6 @@ pub struct TableStatus {
 /// Completes a status before its health is derived.
 pub(super) type Addition = Box<dyn Fn(&mut Status) + Send + Sync>;
 
-impl ConsumerHandle {
-    pub(crate) fn add_to_status(&self, addition: impl Fn(&mut Status) + Send + Sync + 'static) {
-        lock(&self.life.additions).push(Box::new(addition));
-    }
-}
-
 // the snapshot has no floating-point field
 impl Eq for Status {}
 
@@ -174,7 +169,7 @@ impl Status {
 
     /// Ends the collection of a status, during which `faults` also holds the minor ones. Derives the
     /// snapshot's reports and its health from them.
-    fn conclude(&mut self) {
+    pub(super) fn conclude(&mut self) {
         let found = std::mem::take(&mut self.faults);
         let is_leaving = self.phase == "leaving";
 

@@ -70,7 +70,7 @@ impl GroupMembership {
     }
 }
 
-pub(super) fn describe_session(session: &SessionStatus) -> status::Session {
+pub(crate) fn describe_session(session: &SessionStatus) -> status::Session {
     let state = match session.state {
         SessionState::Connecting => status::SessionState::Connecting,
         SessionState::Connected => status::SessionState::Connected,
@@ -83,7 +83,7 @@ pub(super) fn describe_session(session: &SessionStatus) -> status::Session {
 }
 
 /// Adds the group session's status to a snapshot that has the replies of all other actors.
-pub(super) fn add_membership(snapshot: &mut StatusSnapshot, member: &MembershipStatus, lease: &Lease) {
+pub(crate) fn add_membership(snapshot: &mut StatusSnapshot, member: &MembershipStatus, lease: &Lease) {
     // the rebalance machine has nothing to do while the member waits for its assignment
     let is_waiting = matches!(member.state, MembershipState::Joining | MembershipState::Rebalancing);
     if is_waiting && snapshot.phase == "stable" {

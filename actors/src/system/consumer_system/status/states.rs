@@ -90,7 +90,7 @@ impl TimerWait {
 }
 
 /// Adds the claim's durable state to the status, if it has any.
-pub(super) fn add_state(status: &mut Status, claim: &OwnedPartition) {
+pub(crate) fn add_state(status: &mut Status, claim: &OwnedPartition) {
     let Some(changelog) = &claim.settings.changelog else { return };
     let report = claim.state_report().clone();
 
@@ -171,7 +171,7 @@ fn due_timer(claim: &OwnedPartition, report: &StateReport, taken_ms: i64) -> Opt
 }
 
 /// Whether a restore keeps the member from being ready.
-pub(super) fn is_loading(status: &Status) -> bool {
+pub(crate) fn is_loading(status: &Status) -> bool {
     status.faults.iter().any(|fault| fault.kind == FaultKind::StateRestoring)
 }
 

@@ -5,8 +5,6 @@ use kafka_troupe_proto::config::Coordination;
 use super::Builder;
 use crate::data::start_offset::Declaration;
 use crate::system::consumer_system::control::flushing::flush_refusal;
-#[cfg(feature = "share")]
-use crate::system::consumer_system::sharing;
 #[cfg(feature = "state")]
 use crate::system::consumer_system::start::durable_state;
 use crate::system::consumer_system::start::selecting;
@@ -109,13 +107,11 @@ impl Builder {
             );
         }
 
-        #[cfg(feature = "share")]
-        {
-            sharing::check(&self.subscribed)
-        }
-        #[cfg(not(feature = "share"))]
-        {
-            refuse("this program is built without share groups; enable the feature `share` of kafka-troupe")
+        cfg_select! {
+            feature = "share" => crate::system::consumer_system::sharing::check(&self.subscribed),
+            _ => refuse(
+                "this program is built without share groups; enable the feature `share` of kafka-troupe",
+            ),
         }
     }
 }

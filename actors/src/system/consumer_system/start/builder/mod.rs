@@ -2,6 +2,7 @@
 
 mod checks;
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
@@ -11,16 +12,13 @@ use actix::prelude::*;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::zk::ConsumerId;
 
-use super::co_partitioned::CoPartitioned;
 #[cfg(feature = "state")]
 use super::durable_state;
 use super::first_join::StartGuard;
 use super::layout::{StreamLayout, StreamPlan};
-use super::ports::{Arbiters, Ports};
 #[cfg(feature = "state")]
 use super::source_offsets::Join;
 use super::stored_offsets::with_partition_actors;
-use super::writing::Writing;
 use crate::actors::coordinator::{Requirements, Selection};
 use crate::actors::offset_committer::{Inherited, MemoryStore};
 use crate::actors::stream_queue::CommitAfter;
@@ -32,7 +30,7 @@ use crate::base::random;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::ClusterClient;
-use crate::clients::zookeeper::{ZkError, port::ZkConnector};
+use crate::clients::zookeeper::port::ZkConnector;
 use crate::data::lease::Lease;
 use crate::data::registry::TopicRegistry;
 use crate::data::start_offset::Declaration;
@@ -43,54 +41,18 @@ use crate::services::rebalance_listener::{
 };
 use crate::services::writer::Output;
 use crate::system::application::Application;
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::control::members::AddedMembers;
+use crate::system::consumer_system::kind::MemberKind;
 use crate::system::consumer_system::life::{Life, RuntimeGuard, StopGuard};
-use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle};
+use crate::system::consumer_system::parts::Parts;
+use crate::system::consumer_system::parts::co_partitioned::CoPartitioned;
+use crate::system::consumer_system::parts::ports::{Arbiters, Ports};
+use crate::system::consumer_system::parts::writing::Writing;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, PendingHandle, StartError};
 use crate::system::stream_runtime::StreamRuntime;
 use crate::system::subscription::subscribed::{self, Subscribed};
 use crate::system::subscription::written_topics;
-
-/// Why a member or a producer could not start. A failed start leaves nothing running.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum StartError {
-    /// ZooKeeper is unreachable or unusable. The error names the connect string or the path.
-    #[error(transparent)]
-    ZooKeeper(#[from] ZkError),
-    /// The member could not register in its group.
-    #[error("could not join the group: {0}")]
-    Group(String),
-    /// The member has no group, and could not read its topics.
-    #[error("could not start the member: {0}")]
-    WithoutGroup(String),
-    /// The subscriptions are invalid.
-    #[error("{0}")]
-    Subscription(String),
-    /// The caller has no tokio runtime, or its actix `System` has stopped.
-    #[error(
-        "no actix System runs on this thread: start the consumer system under #[actix::main] or \
-         #[tokio::main], and not after System::stop"
-    )]
-    NoSystem,
-    /// The operating system could not spawn a thread.
-    #[error("could not spawn a thread for the consumer system: {0}")]
-    Thread(#[source] io::Error),
-    /// A security setting cannot be used, or the brokers refuse it. The text names the cause and the setting.
-    #[error("{0}")]
-    Security(String),
-    /// A property of the [`Output`] or the producer is invalid, the brokers refuse `troupe.exactly.once`, or
-    /// a producer reaches no broker. The text names the remedy.
-    #[error("{0}")]
-    Output(String),
-    /// A [`PendingHandle`] was used before its member existed.
-    #[error("the member has not been started; call start or spawn on its builder first")]
-    NotStarted,
-    /// A member or a producer of the testkit was started outside `testkit::run`.
-    #[error(
-        "the testkit needs its own runtime: mark the test with #[test] instead of #[tokio::test], and wrap \
-         its body in testkit::run(async {{ .. }})"
-    )]
-    OutsideTestkit,
-}
 
 /// Configures and starts a [`ConsumerSystem`].
 ///
@@ -352,7 +314,7 @@ impl Builder {
     pub fn in_memory(mut self, brokers: crate::clients::broker_connection::memory::MemoryBrokers) -> Self {
         let client = self.config.client_id.clone();
         self.ports.transport = crate::clients::broker_connection::Transport::Memory { brokers, client };
-        self.ports.threads = super::ports::Threads::Here;
+        self.ports.threads = crate::system::consumer_system::parts::ports::Threads::Here;
         self
     }
 
@@ -463,7 +425,6 @@ impl Builder {
         let StreamLayout { streams, handlers, stream_arbiters } = layout;
 
         let commit_after = self.commit_trigger().map(Arc::new);
-        let lease = Arc::new(Lease::new());
         let config = Arc::new(self.config);
         let registry = Arc::new(TopicRegistry::default());
         if config.exactly_once {
@@ -472,51 +433,63 @@ impl Builder {
 
         let consumer_id = consumer_id(&config);
         #[cfg(feature = "testkit")]
-        self.ports.introduce(super::ports::progress_name(&config, &consumer_id), &registry);
+        self.ports.introduce(
+            crate::system::consumer_system::parts::ports::progress_name(&config, &consumer_id),
+            &registry,
+        );
 
-        let memory_store = (!config.has_group()).then(|| MemoryStore::new(&self.selection.offsets));
-        let parts = Parts {
+        let parts = Arc::new(Parts {
             consumer_id: consumer_id.clone(),
             config: Arc::clone(&config),
-            subscription: subscribed::registered(&self.subscribed),
-            written_topics,
-            co_partitioned: self.co_partitioned,
-            fed_topics: Arc::clone(&fed_topics),
-            selection: Arc::new(self.selection),
             registry: Arc::clone(&registry),
-            holder: ClientHolder::new(Arc::clone(&lease)),
-            lease,
             streams: Arc::clone(&streams),
             handlers,
             stream_arbiters,
-            listener: listener.map(|listener| Arc::new(listener.waiting_for(self.listener_start_limit))),
-            offsets: self.offsets.clone(),
-            commit_after: commit_after.clone(),
+            system: self.offsets.system(),
             meter: meter.clone(),
             control: arbiters.control.clone(),
             fetching: arbiters.fetching,
-            ports: self.ports.clone(),
-            session: Slot::default(),
-            group_session: Slot::default(),
-            membership: Arc::default(),
-            metadata: Slot::default(),
-            coordinator: Slot::default(),
-            fetchers: Slot::default(),
-            committer: Slot::default(),
             group_reader: Slot::default(),
-            writer: writing.setup.slot.clone(),
             writing,
-            inherited: Arc::new(Inherited::new(&brokers, memory_store)),
             brokers,
             connect,
-            security_check: Arc::default(),
-            requirements: Arc::new(Requirements::new(subscribed::need_for_headers(&self.subscribed))),
-            #[cfg(feature = "share")]
-            sharing: None,
-        };
+        });
 
-        #[cfg(feature = "share")]
-        let parts = parts.with_sharing(&self.subscribed);
+        let kind = Arc::new(match config.coordination {
+            #[cfg(feature = "share")]
+            kafka_troupe_proto::config::Coordination::Share => MemberKind::Sharing(
+                crate::system::consumer_system::sharing::Sharing::new(&parts, &self.subscribed),
+            ),
+            _ => {
+                let lease = Arc::new(Lease::new());
+                let memory_store = (!config.has_group()).then(|| MemoryStore::new(&self.selection.offsets));
+
+                MemberKind::Claiming(Arc::new(Claiming {
+                    parts: Arc::clone(&parts),
+                    subscription: subscribed::registered(&self.subscribed),
+                    written_topics,
+                    co_partitioned: self.co_partitioned,
+                    fed_topics: Arc::clone(&fed_topics),
+                    selection: Arc::new(self.selection),
+                    holder: ClientHolder::new(Arc::clone(&lease)),
+                    lease,
+                    membership: Arc::default(),
+                    listener: listener
+                        .map(|listener| Arc::new(listener.waiting_for(self.listener_start_limit))),
+                    commit_after: commit_after.clone(),
+                    connector: Arc::clone(&self.ports.connector),
+                    inherited: Arc::new(Inherited::new(&parts.brokers, memory_store)),
+                    security_check: Arc::default(),
+                    requirements: Arc::new(Requirements::new(subscribed::need_for_headers(&self.subscribed))),
+                    session: Slot::default(),
+                    group_session: Slot::default(),
+                    metadata: Slot::default(),
+                    coordinator: Slot::default(),
+                    fetchers: Slot::default(),
+                    committer: Slot::default(),
+                }))
+            }
+        });
 
         let control_system = arbiters.control_thread.as_ref().map(|thread| thread.system.clone());
         let stop_guard = StopGuard::new(Arc::clone(&life), Arc::clone(&streams), control_system);
@@ -532,7 +505,6 @@ impl Builder {
                 life: Arc::clone(&life),
                 application: application.id(),
                 control_alive: control_thread.alive,
-                limit: config.shutdown_timeout,
                 host: application.tokio.is_some().then(|| application.system.clone()),
             };
             guard.watch(&application, &arbiters.control);
@@ -555,12 +527,14 @@ impl Builder {
             commit_after,
             registry,
             subscribe_calls: Arc::default(),
-            #[cfg(feature = "share")]
-            sharing: parts.sharing.as_ref().map(Arc::downgrade).unwrap_or_default(),
+            kind: Arc::downgrade(&kind),
+            added: AddedMembers::default(),
         };
         self.pending.0.get_or_init(|| handle.clone());
 
-        let start = || unstarted.start(&arbiters.control, |_| ConsumerSystem::new(parts, stop_guard));
+        let member = handle.clone();
+        let create = |_: &mut Context<ConsumerSystem>| ConsumerSystem::new(parts, kind, member, stop_guard);
+        let start = || unstarted.start(&arbiters.control, create);
         handle.ports.in_process(start);
         StartGuard::begin(handle, self.parent).await
     }
@@ -660,4 +634,27 @@ fn consumer_id(config: &ConsumerConfig) -> ConsumerId {
     let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
 
     ConsumerId::generate(group, &host, u64::try_from(millis).unwrap_or_default(), random::unique())
+}
+
+impl ConsumerHandle {
+    /// Returns a builder for adding subscriptions at runtime. Add them to the builder, then start it.
+    ///
+    /// Other members do not watch a registration for changes, so the new subscriptions join the group as a
+    /// second member. That member has its own session, fetchers, streams and consumer id (`<consumer.id>.1`
+    /// and so on, if one is configured). `group.instance.id` gets the same suffix.
+    /// This handle's [`status`](Self::status), [`commit`](Self::commit) and [`shutdown`](Self::shutdown)
+    /// include it. Use the new handle to get its streams or to shut it down separately.
+    ///
+    /// If both members subscribe to a topic, they share its partitions like any two members. The new member
+    /// inherits [`commit_after`](Builder::commit_after) as a default, and counts its own records.
+    pub fn subscribe(&self) -> Builder {
+        let number = self.subscribe_calls.fetch_add(1, Ordering::Relaxed) + 1;
+
+        let mut config = ConsumerConfig::clone(&self.config);
+        config.consumer_id = config.consumer_id.map(|id| format!("{id}.{number}"));
+        config.group_instance_id = config.group_instance_id.map(|id| format!("{id}.{number}"));
+
+        let commit_after = self.commit_after.as_ref().map_or(0, |after| after.records());
+        Builder::new(config).commit_after(commit_after).add_to(self)
+    }
 }

@@ -3,18 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::prelude::*;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::config::ConsumerConfig;
 
-use crate::actors::offset_committer::Transacting;
+use super::names::{LETTERS, WRITER};
+use crate::actors::offset_committer::{Acceptance, Transacting};
 use crate::base::random;
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::clients::brokers::ClusterClient;
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
-use crate::system::consumer_system::children::{LETTERS, WRITER};
-use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, StartError};
 use crate::system::subscription::subscribed::{Subscribed, dead_letter_topics};
 
 /// What a member writes.
@@ -107,48 +105,32 @@ impl Writing {
         Output::new(collector, buffer, config.output_record_max_bytes as usize, config.exactly_once)
     }
 
+    /// Waits until the transaction coordinator has made a decision for which `ends_wait` holds. Fails if it
+    /// has refused the member. Returns `Ok` at once if the member has no transactions.
+    pub(crate) fn transaction_acceptance(
+        &self,
+        ends_wait: fn(&Acceptance) -> bool,
+    ) -> impl Future<Output = Result<(), String>> + use<> {
+        let transactions = self.transactions.as_ref();
+        let acceptance = transactions.map(|transactions| transactions.acceptance.subscribe());
+
+        async move {
+            let Some(mut acceptance) = acceptance else { return Ok(()) };
+
+            let awaited = acceptance.wait_for(ends_wait).await;
+            match awaited.as_deref() {
+                Ok(Acceptance::Refused(why)) => Err(why.clone()),
+                Ok(Acceptance::Pending | Acceptance::Accepted) | Err(_) => Ok(()),
+            }
+        }
+    }
+
     pub(crate) fn stop(&self) {
         self.output.set_running(false);
 
         for writer in self.direct.iter().chain([&self.setup]) {
             writer.stop("the member has shut down");
         }
-    }
-}
-
-/// Starts the writer unless it is running. The reply is `None` if a shutdown prevents that.
-#[derive(Message)]
-#[rtype(result = "Option<Output>")]
-struct GetOutput;
-
-impl Handler<GetOutput> for ConsumerSystem {
-    type Result = Option<Output>;
-
-    fn handle(&mut self, _: GetOutput, ctx: &mut Self::Context) -> Self::Result {
-        let has_started = self.instance_counts.contains_key(self.parts.writing.name);
-        if !has_started {
-            if self.parts.is_stopping() {
-                return None;
-            }
-            self.start_writer(ctx);
-        }
-
-        Some(self.parts.writing.output.clone())
-    }
-}
-
-impl ConsumerHandle {
-    /// Returns the member's handle for producing records, as
-    /// [`Builder::output`](crate::system::consumer_system::Builder::output) does before the start.
-    ///
-    /// # Errors
-    /// [`StartError::Output`] if `compression.type` or `partitioner` is invalid, or if the member has shut
-    /// down.
-    pub async fn output(&self) -> Result<Output, StartError> {
-        Settings::of(&self.config).map_err(StartError::Output)?;
-
-        let ended = || StartError::Output("the member has shut down; write with a Producer".to_owned());
-        self.system.send(GetOutput).await.ok().flatten().ok_or_else(ended)
     }
 }
 

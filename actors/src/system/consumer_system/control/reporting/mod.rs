@@ -1,14 +1,13 @@
 //! Builds the member's status from the actors' replies and the streams' shared reports.
 
-use std::future::Future;
+mod partitions;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::MailboxError;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
-use kafka_troupe_proto::config::Coordination;
 use kafka_troupe_proto::group::peers::PeerFault;
 use kafka_troupe_proto::health::snapshot::not_started;
 use kafka_troupe_proto::health::{Fault, FaultKind};
@@ -16,10 +15,8 @@ use kafka_troupe_proto::schemas::rebalance::v1::Partition;
 use kafka_troupe_proto::schemas::status::v1 as status;
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use tokio::join;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use super::partitions::{add_partition, add_unwritten_letters};
-use super::sessions::{add_membership, describe_session};
 use crate::actors::coordinator;
 use crate::actors::coordinator::{EventCounter, GroupStatus};
 use crate::actors::fetcher_manager;
@@ -33,39 +30,45 @@ use crate::actors::zk_session::SessionStatus;
 use crate::base::actor_meter::{ActorMeter, ActorMetrics};
 use crate::base::clock::{self, millis};
 use crate::base::sync::lock;
+use crate::base::tasks;
 use crate::services::dead_letters;
 use crate::services::topic_metadata;
 use crate::services::topic_metadata::TopicMetadataStatus;
+use crate::system::consumer_system::claiming::Claiming;
+use crate::system::consumer_system::kind::MemberKind;
 use crate::system::consumer_system::monitor::{Monitor, open_transactions};
-use crate::system::consumer_system::{ConsumerSystem, GetStatus, GroupMembership, Parts, Status, children};
+use crate::system::consumer_system::parts::{Parts, names};
+use crate::system::consumer_system::status::asking::{DESCRIBE_TIMEOUT, Reply, ask};
+use crate::system::consumer_system::status::sessions::{add_membership, describe_session};
+use crate::system::consumer_system::status::states::is_loading;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, GroupMembership, Status};
 use crate::system::group_view;
 use crate::system::subscription::subscribed::supervised_actors;
+use partitions::{add_partition, add_unwritten_letters};
+
+/// Asks for the [`Status`], gathered from the actors by message.
+#[derive(Message)]
+#[rtype(result = "Status")]
+pub(super) struct GetStatus;
 
 impl Handler<GetStatus> for ConsumerSystem {
     type Result = ResponseFuture<Status>;
 
     fn handle(&mut self, _: GetStatus, _: &mut Self::Context) -> Self::Result {
-        let added = self.describe_added();
-        let parts = &self.parts;
+        let parts = Arc::clone(&self.parts);
+        let kind = Arc::clone(&self.kind);
+        let added = describe_added(self.member.added.running());
 
-        let session = ask(parts.session.probe(zk_session::Describe));
-        let member = ask(parts.group_session.probe(DescribeMembership));
-        let topics = ask(parts.metadata.probe(topic_metadata::Describe));
-        let group = ask(parts.coordinator.probe(coordinator::DescribeGroup));
-        let committer = ask(parts.committer.probe(offset_committer::Describe));
-        let fetchers = ask(parts.fetchers.probe(fetcher_manager::Describe));
-        let letters = ask(parts.writer.probe(dead_letters::Describe));
-        let direct = parts.writing.direct.clone();
-        let reader = ask(parts.group_reader.probe(group_view::Describe));
-
-        let mut status = from_shared_state(parts, &self.monitor);
+        let mut status = from_shared_state(&parts, &self.monitor);
+        if let Some(claiming) = kind.claiming() {
+            add_claiming(&mut status, claiming);
+        }
         status.actions = self.actions.counts.clone();
-        let findings = self.monitor.findings(parts, status.taken_ms);
+        let findings = self.monitor.findings(&parts, status.taken_ms);
 
-        let config = Arc::clone(&parts.config);
-        let streams = parts.describe_streams();
+        let streams = kind.describe_streams();
         let is_leaving = parts.is_stopping();
-        let is_loading = super::states::is_loading(&status);
+        let is_loading = is_loading(&status);
         let is_starting = self.stop_guard.life().joined.borrow().is_none();
         let children =
             Vec::from_iter(self.instance_counts.iter().map(|(name, instances)| status::ActorStatus {
@@ -74,31 +77,30 @@ impl Handler<GetStatus> for ConsumerSystem {
                 handled: parts.meter.child(name).messages(),
                 answered_in_ms: None,
             }));
-        let registry = Arc::clone(&parts.registry);
-        let lease = Arc::clone(&parts.lease);
         let life = Arc::clone(self.stop_guard.life());
-        #[cfg(feature = "share")]
-        let sharing = parts.sharing.clone();
 
         Box::pin(async move {
-            let (session, member, topics, group, committer, fetchers, mut letters, reader, added) =
-                join!(session, member, topics, group, committer, fetchers, letters, reader, added);
+            let letters = ask(parts.writing.setup.slot.probe(dead_letters::Describe));
+            let reader = ask(parts.group_reader.probe(group_view::Describe));
+            let (of_claiming, mut letters, reader, added) =
+                join!(ask_claiming(&kind), letters, reader, added);
             if let Some(writer) = &mut letters
-                && let Some(direct) = &direct
+                && let Some(direct) = &parts.writing.direct
             {
                 writer.status.add(direct);
             }
-            let replies =
-                Replies { session, member, topics, group, committer, fetchers, letters, reader, streams };
+            let replies = Replies { letters, reader, streams, ..of_claiming };
 
             let snapshot = &mut status.snapshot;
             snapshot.actors = children.into_iter().map(|child| replies.with_response_time(child)).collect();
             replies.fill(snapshot);
-            if let Some(member) = &replies.member {
-                add_membership(snapshot, &member.status, &lease);
+            if let Some(member) = &replies.member
+                && let Some(claiming) = kind.claiming()
+            {
+                add_membership(snapshot, &member.status, &claiming.lease);
             }
 
-            let (records, bytes) = registry.counted();
+            let (records, bytes) = parts.registry.counted();
             snapshot.records = records;
             snapshot.bytes = bytes;
             snapshot.added = added.iter().map(|member| member.snapshot.clone()).collect();
@@ -112,7 +114,7 @@ impl Handler<GetStatus> for ConsumerSystem {
                 snapshot.phase = "loading".to_owned();
             }
 
-            add_unwritten_letters(&mut status, &registry);
+            add_unwritten_letters(&mut status, &parts.registry);
             replies.add_faults_of_streams(&mut status);
             findings.add_to(&mut status, replies.fault_of_group());
 
@@ -121,12 +123,13 @@ impl Handler<GetStatus> for ConsumerSystem {
                 status.throttling_brokers.insert(fetcher.broker);
             }
 
-            status.membership = replies.member.map(|member| GroupMembership::new(&config, member.status));
+            status.membership =
+                replies.member.map(|member| GroupMembership::new(&parts.config, member.status));
             status.output = replies.letters.map(|writer| writer.status.output);
             status.added = added;
 
             #[cfg(feature = "share")]
-            if let Some(sharing) = sharing {
+            if let MemberKind::Sharing(sharing) = &*kind {
                 sharing.describe(&mut status).await;
             }
             for addition in lock(&life.additions).iter() {
@@ -149,7 +152,6 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
         group: group.clone(),
         consumer_id: consumer_id.clone(),
         client_id: parts.config.client_id.clone(),
-        listener: parts.listener.as_ref().map(|listener| listener.describe()),
         taken_ms: millis(clock::now()),
         ..StatusSnapshot::default()
     };
@@ -164,13 +166,6 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
     status.handlers = parts.streams.describe_handlers();
     status.ended_pauses = parts.registry.ended_pauses();
     status.actor_metrics = describe_actors(&parts.meter, &parts.streams);
-    status.lost_zookeeper_sessions = parts.config.zookeeper().map(|_| parts.holder.lost_sessions.get());
-
-    if parts.config.coordination != Coordination::Share {
-        let coordinator_meter = parts.meter.child(children::COORDINATOR);
-        // the meter holds this counter, so that it survives restarts of the coordinator
-        status.rebalance_events = Some(coordinator_meter.kept::<EventCounter>().events());
-    }
 
     let delays = parts.delays();
     status.retry_delays = delays.iter().map(|(topic, delay)| (topic.to_string(), *delay)).collect_tree();
@@ -200,30 +195,49 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
     status
 }
 
+/// Adds the shared state that only a member with claims has.
+fn add_claiming(status: &mut Status, claiming: &Claiming) {
+    status.snapshot.listener = claiming.listener.as_ref().map(|listener| listener.describe());
+    status.lost_zookeeper_sessions = claiming.config.zookeeper().map(|_| claiming.holder.lost_sessions.get());
+
+    // the meter holds this counter, so that it survives restarts of the coordinator
+    let coordinator_meter = claiming.meter.child(names::COORDINATOR);
+    status.rebalance_events = Some(coordinator_meter.kept::<EventCounter>().events());
+}
+
+/// Asks the children that only a member with claims has.
+async fn ask_claiming(kind: &MemberKind) -> Replies {
+    let Some(claiming) = kind.claiming() else { return Replies::default() };
+
+    let (session, member, topics, group, committer, fetchers) = join!(
+        ask(claiming.session.probe(zk_session::Describe)),
+        ask(claiming.group_session.probe(DescribeMembership)),
+        ask(claiming.metadata.probe(topic_metadata::Describe)),
+        ask(claiming.coordinator.probe(coordinator::DescribeGroup)),
+        ask(claiming.committer.probe(offset_committer::Describe)),
+        ask(claiming.fetchers.probe(fetcher_manager::Describe)),
+    );
+    Replies { session, member, topics, group, committer, fetchers, ..Replies::default() }
+}
+
+/// Collects the status of each added member, omitting any that time out.
+async fn describe_added(added: Vec<ConsumerHandle>) -> Vec<Status> {
+    // each member first waits for its own actors
+    let asked = added.iter().map(|member| timeout(2 * DESCRIBE_TIMEOUT, member.status()));
+    let answers = tasks::join_all(asked).await;
+
+    answers.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
+}
+
 /// The figures of the `ConsumerSystem` whose meter this is, of its children and of the streams' handlers.
-pub(crate) fn describe_actors(system: &ActorMeter, streams: &Streams) -> Vec<ActorMetrics> {
-    let mut actors = system.describe_all(children::SYSTEM.to_owned());
+pub(super) fn describe_actors(system: &ActorMeter, streams: &Streams) -> Vec<ActorMetrics> {
+    let mut actors = system.describe_all(names::SYSTEM.to_owned());
     actors.extend(streams.describe_handler_actors());
     actors
 }
 
-/// How long an actor may take to describe itself.
-pub(crate) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// An actor's status and its response time.
-pub(crate) struct Reply<T> {
-    status: T,
-    pub(crate) took: Duration,
-}
-
-/// Waits for an actor's status; `None` if the actor is gone or times out.
-pub(crate) async fn ask<T>(request: impl Future<Output = Result<T, MailboxError>>) -> Option<Reply<T>> {
-    let asked = Instant::now();
-    let status = timeout(DESCRIBE_TIMEOUT, request).await.ok()?.ok()?;
-    Some(Reply { status, took: asked.elapsed() })
-}
-
 /// The children's statuses. `None` for a child that the member lacks, or that has not replied in time.
+#[derive(Default)]
 struct Replies {
     session: Option<Reply<SessionStatus>>,
     /// From the `GroupSession`.
@@ -247,16 +261,16 @@ impl Replies {
         }
 
         let took = match child.name.as_str() {
-            children::SESSION => took(self.session.as_ref()),
-            children::GROUP_SESSION => took(self.member.as_ref()),
-            children::METADATA => took(self.topics.as_ref()),
-            children::FETCHERS => took(self.fetchers.as_ref()),
-            children::COORDINATOR => took(self.group.as_ref()),
-            children::COMMITTER => took(self.committer.as_ref()),
-            children::WRITER | children::DIRECT_WRITER | children::LETTERS => took(self.letters.as_ref()),
-            children::GROUP_READER => took(self.reader.as_ref()),
+            names::SESSION => took(self.session.as_ref()),
+            names::GROUP_SESSION => took(self.member.as_ref()),
+            names::METADATA => took(self.topics.as_ref()),
+            names::FETCHERS => took(self.fetchers.as_ref()),
+            names::COORDINATOR => took(self.group.as_ref()),
+            names::COMMITTER => took(self.committer.as_ref()),
+            names::WRITER | names::DIRECT_WRITER | names::LETTERS => took(self.letters.as_ref()),
+            names::GROUP_READER => took(self.reader.as_ref()),
             queue => {
-                let stream = queue.strip_prefix(children::STREAM);
+                let stream = queue.strip_prefix(names::STREAM);
                 self.streams.iter().any(|running| stream == Some(&running.name)).then_some(Duration::ZERO)
             }
         };

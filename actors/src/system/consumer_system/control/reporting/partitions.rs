@@ -3,14 +3,14 @@
 use kafka_troupe_proto::health::{Fault, FaultKind, GRACE, snapshot};
 use kafka_troupe_proto::schemas::status::v1 as status;
 
-use super::Status;
-use super::states::add_state;
 use crate::base::clock::millis;
 use crate::data::registry::{
     Halt, HaltCause, HaltReason, NO_OFFSET, Outbox, OutputReport, OwnedPartition, Retried, TopicRegistry,
 };
 use crate::system::consumer_system::Parts;
 use crate::system::consumer_system::monitor::Monitor;
+use crate::system::consumer_system::status::Status;
+use crate::system::consumer_system::status::states::add_state;
 
 /// Adds an owned partition to the status, with its faults.
 pub(super) fn add_partition(status: &mut Status, parts: &Parts, monitor: &Monitor, claim: &OwnedPartition) {

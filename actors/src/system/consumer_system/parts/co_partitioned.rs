@@ -26,7 +26,7 @@ impl CoPartitioned {
     }
 
     /// Checks the topics' subscriptions, adds their retry topics and selects the assignor.
-    pub(super) fn prepare(&mut self, all: &[Subscribed], config: &mut ConsumerConfig) -> Result<(), String> {
+    pub(crate) fn prepare(&mut self, all: &[Subscribed], config: &mut ConsumerConfig) -> Result<(), String> {
         if self.topics.len() < 2 {
             return Err(format!("{self}: name at least two topics"));
         }

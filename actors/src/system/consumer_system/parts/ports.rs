@@ -20,10 +20,10 @@ use crate::system::threads::{CONTROL, FETCHING, Thread};
 #[derive(Clone)]
 pub(crate) struct Ports {
     pub(crate) connector: Arc<dyn ZkConnector>,
-    pub(super) transport: Transport,
+    pub(crate) transport: Transport,
     pub(crate) threads: Threads,
     /// `None` if each handler's thread has a runtime of its own.
-    pub(super) stream_runtime: Option<StreamRuntime>,
+    pub(crate) stream_runtime: Option<StreamRuntime>,
     /// The simulated process that the member's tasks belong to, if any.
     #[cfg(feature = "testkit")]
     pub(crate) process: Option<crate::base::process::MemoryProcess>,
@@ -44,7 +44,7 @@ impl Default for Ports {
 
 impl Ports {
     /// Runs `start`, whose actors belong to the member's simulated process if it has one.
-    pub(super) fn in_process<T>(&self, start: impl FnOnce() -> T) -> T {
+    pub(crate) fn in_process<T>(&self, start: impl FnOnce() -> T) -> T {
         #[cfg(feature = "testkit")]
         if let Some(process) = &self.process {
             return process.enter(start);
@@ -54,7 +54,7 @@ impl Ports {
     }
 
     /// An arbiter for code of the application, which `name` describes. Its `System::current()` is `system`.
-    pub(super) fn arbiter_for(
+    pub(crate) fn arbiter_for(
         &self,
         name: String,
         system: &System,
@@ -76,7 +76,7 @@ impl Ports {
 #[cfg(feature = "testkit")]
 impl Ports {
     /// Gives in-memory brokers access to the member's positions.
-    pub(super) fn introduce(&self, group: &str, registry: &Arc<crate::data::registry::TopicRegistry>) {
+    pub(crate) fn introduce(&self, group: &str, registry: &Arc<crate::data::registry::TopicRegistry>) {
         if let Transport::Memory { brokers, .. } = &self.transport {
             brokers.0.clone().introduce(group, registry);
         }
@@ -84,16 +84,8 @@ impl Ports {
 }
 
 /// The name under which the dashboard and in-memory brokers know a member's positions.
-pub(super) fn progress_name<'a>(config: &'a ConsumerConfig, id: &'a ConsumerId) -> &'a str {
+pub(crate) fn progress_name<'a>(config: &'a ConsumerConfig, id: &'a ConsumerId) -> &'a str {
     if config.has_group() { &config.group_id } else { id.as_str() }
-}
-
-impl crate::system::consumer_system::ConsumerHandle {
-    /// The member's group, or its id if it has no group.
-    #[doc(hidden)]
-    pub fn progress_name(&self) -> &str {
-        progress_name(&self.config, &self.consumer_id)
-    }
 }
 
 /// Where actors run.

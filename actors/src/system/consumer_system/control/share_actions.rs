@@ -1,5 +1,4 @@
-//! Pauses, resumes, skips and an operator's actions in a share group. They affect this member and the records
-//! that it holds.
+//! Skips and an operator's actions in a share group. They affect this member and the records that it holds.
 
 use std::sync::Arc;
 
@@ -7,73 +6,31 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::{ACTOR_ENDED, FaultKind};
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 
-use super::{Share, Sharing};
+use super::actions::{
+    Action, ActionError, BlockingRecord, no_letter_topic, no_timer, no_total, not_blocking, not_held,
+    operator_letter_topic, wrong_next,
+};
+use super::handle::ConsumerHandle;
+use super::skipping::SkipError;
 use crate::actors::share::StalledRecord;
 use crate::actors::stream_queue::PassedOver;
 use crate::base::clock;
 use crate::data::record::Record;
-use crate::system::consumer_system::SkipError;
-use crate::system::consumer_system::actions::{
-    Action, ActionError, BlockingRecord, no_letter_topic, no_timer, no_total, not_blocking, not_held,
-    wrong_next,
-};
+use crate::system::consumer_system::kind::Holding;
+use crate::system::consumer_system::sharing::Share;
 
-impl Sharing {
-    /// The subscription that the partition is or has been assigned to.
-    pub(crate) fn of(&self, key: &TopicPartition) -> Option<&Share> {
-        self.shares.iter().find(|share| share.member.state().partitions.contains_key(key))
-    }
-
-    /// Pauses the partitions of subscribed topics, even before they are assigned, and returns the others.
-    pub(crate) fn pause(&self, partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
-        self.change_subscribed(partitions, |share, key| {
-            share.member.backlog.set_pause(key, Some("paused by the application"));
+impl ConsumerHandle {
+    /// Skips the stalled record or batch that ends before `next`, and returns whether there is one. This
+    /// member and its added members can all read the partition, but only one has that record.
+    pub(super) fn skip_in_share_group(&self, partition: &TopicPartition, next: i64) -> bool {
+        self.with_added().iter().any(|member| match member.holding(partition) {
+            Some(Holding::Share(share)) => share.skip_to(partition, next),
+            Some(Holding::Claim(..)) | None => false,
         })
-    }
-
-    /// Resumes the partitions of subscribed topics, and returns the others.
-    pub(crate) fn resume(&self, partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
-        self.change_subscribed(partitions, |share, key| {
-            share.member.backlog.set_pause(key, None);
-            share.member.backlog.retry(key);
-        })
-    }
-
-    /// Applies `change` to the partitions of subscribed topics, and returns the others.
-    fn change_subscribed(
-        &self,
-        partitions: Vec<TopicPartition>,
-        change: fn(&Share, &TopicPartition),
-    ) -> Vec<TopicPartition> {
-        let mut others = Vec::new();
-
-        for key in partitions {
-            match self.shares.iter().find(|share| share.member.parts.topics.contains(&key.topic)) {
-                Some(share) => change(share, &key),
-                None => others.push(key),
-            }
-        }
-
-        others
-    }
-
-    /// Delivers the stopped records of a topic again.
-    pub(crate) fn retry_topic(&self, topic: &str) {
-        for share in &self.shares {
-            for key in share.partitions() {
-                if *key.topic == *topic {
-                    share.member.backlog.retry(&key);
-                }
-            }
-        }
     }
 }
 
 impl Share {
-    pub(super) fn partitions(&self) -> Vec<TopicPartition> {
-        self.member.state().partitions.keys().cloned().collect()
-    }
-
     /// A record of the partition that has failed, waits or hangs, and that an operator may give up.
     fn find_stalled(
         &self,
@@ -134,7 +91,7 @@ impl Share {
     }
 
     /// Skips a single stalled record.
-    pub(crate) fn skip(&self, partition: TopicPartition, offset: i64) -> Result<(), SkipError> {
+    pub(super) fn skip(&self, partition: TopicPartition, offset: i64) -> Result<(), SkipError> {
         let stalled = match self.stalled_at(&partition, offset) {
             Ok(stalled) => stalled,
             Err(_) if self.has_lost_actor() => return Err(SkipError::ActorEnded(partition)),
@@ -148,8 +105,7 @@ impl Share {
         Ok(())
     }
 
-    /// Skips the stalled record or batch that ends before `next`, and returns whether there is one.
-    pub(crate) fn skip_to(&self, key: &TopicPartition, next: i64) -> bool {
+    fn skip_to(&self, key: &TopicPartition, next: i64) -> bool {
         let Some(stalled) = self.find_stalled(key, |stalled| stalled.next() == next) else { return false };
         if self.has_lost_actor() {
             return false;
@@ -161,11 +117,10 @@ impl Share {
 
     /// Where an operator's dead letters go.
     fn letter_topic(&self) -> Option<Arc<str>> {
-        let of_policy = self.streams[0].handling.on_failure.dead_letter_topics().next().cloned();
-        of_policy.or_else(|| self.member.parts.config.actions_dead_letter_topic.as_deref().map(Into::into))
+        operator_letter_topic(&self.member.parts.config, Some(&self.streams[0].handling))
     }
 
-    pub(crate) fn inspect(&self, key: &TopicPartition, offset: i64) -> Result<BlockingRecord, ActionError> {
+    pub(super) fn inspect(&self, key: &TopicPartition, offset: i64) -> Result<BlockingRecord, ActionError> {
         let stalled = self.stalled_at(key, offset)?;
 
         Ok(BlockingRecord {
@@ -181,7 +136,7 @@ impl Share {
         })
     }
 
-    pub(crate) async fn act(&self, key: &TopicPartition, action: Action) -> Result<(), ActionError> {
+    pub(super) async fn act(&self, key: &TopicPartition, action: Action) -> Result<(), ActionError> {
         let backlog = &self.member.backlog;
         let refuse = |why| Err(ActionError::Refused(why));
 
