@@ -13,7 +13,7 @@ const ORDER: &str = "
     clients::routes clients::tls clients::http clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     clients::schema_registry
     services::topic_metadata services::writer services::dead_letters services::rebalance_listener services::admin
-    services::state services::schema_registry services::avro services::protobuf services::json_schema
+    services::state services::joins services::schema_registry services::avro services::protobuf services::json_schema
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator actors::share
     system::stream_runtime system::threads system::application system::shared_actor system::subscription

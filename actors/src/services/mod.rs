@@ -1,10 +1,11 @@
 //! Services for the actors and the tools: metadata, producing, dead letters, listener calls, administration,
-//! durable state and schemas.
+//! durable state, joins and schemas.
 
 pub mod admin;
 #[cfg(feature = "avro")]
 pub mod avro;
 pub(crate) mod dead_letters;
+pub(crate) mod joins;
 #[cfg(feature = "registry")]
 pub(crate) mod json_schema;
 #[cfg(feature = "protobuf")]

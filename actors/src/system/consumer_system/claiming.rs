@@ -23,9 +23,9 @@ use crate::data::membership::Membership;
 use crate::data::record::{ReadOptions, Record};
 use crate::data::registry::OwnedPartition;
 use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
+use crate::services::joins::FedTopics;
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
-use crate::system::subscription::fed_topics::FedTopics;
 
 /// The actors that claim, fetch and commit partitions, and the state that survives their restarts. It
 /// dereferences to the [`Parts`] that every member has.

@@ -4,16 +4,13 @@
 //! |---|---|
 //! | `listing` | asks the leaders for the ends of the logs |
 //! | `sharing` | lets the partitions with due timers share those requests |
-//! | `sources` | lets those timers wait for the sources of a fed topic |
-//! | `forwarding` | compares the group's offsets with the ends of those sources |
+//! | `sources` | lets those timers wait for the sources of a fed topic, through `services::joins` |
 //! | `goal` | compares the member's positions with those ends |
 //! | `job` | also waits for commits, retries and other members, and then ends the member |
 //! | `timers` | makes a job wait for the timers of durable state |
 //! | `obstacles` | finds the faults that end a job |
 
 mod elections;
-#[cfg(feature = "state")]
-mod forwarding;
 mod goal;
 mod job;
 mod listing;
@@ -37,8 +34,6 @@ pub use job::Job;
 pub(crate) use listing::{ReadTopicSetting, Scope};
 #[cfg(feature = "state")]
 pub(crate) use sharing::SharedListings;
-#[cfg(feature = "state")]
-pub(crate) use sources::SourceWait;
 
 /// The interval between the log lines of a long wait.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);

@@ -1,88 +1,23 @@
-//! Lets the timers of a fed topic wait until the group has forwarded the records that its sources hold.
-//!
-//! Each partition with a due timer keeps asking for a *check*, and all of them share its requests. The
-//! `ConsumerSystem` makes the checks, because a partition's actor can be busy for long, and must not hold up
-//! the timers of the others.
-
-use std::collections::BTreeMap;
-use std::ops::Range;
-use std::sync::Arc;
-use std::time::Duration;
+//! Runs the checks of a [`SourceWait`] in the `ConsumerSystem`, because a partition's actor can be busy for
+//! long, and must not hold up the timers of the others.
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::GRACE;
-use kafka_troupe_proto::kafka::list_offsets::LATEST;
-use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep};
 
-use super::forwarding::{Forwarding, Observation};
-use super::listing::{Scope, list};
-use crate::base::clock;
-use crate::base::failure_log::{FailureLog, log_failure};
-use crate::base::shared_request::SharedRequest;
-use crate::base::tasks;
-use crate::clients::brokers::{BrokerAddress, ClusterClient, Topics};
-use crate::data::record::ReadOptions;
-use crate::data::registry::AwaitedSource;
-use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
-use crate::system::consumer_system::claiming::Claiming;
+use super::listing::{Listing, Scope, list};
+use crate::services::joins::source_wait::{CHECK_SPACING, Check, Offsets, SourceWait};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
-use crate::system::subscription::fed_topics::FedTopics;
 
-/// The least time between two checks.
-const CHECK_SPACING: Duration = Duration::from_millis(250);
-/// A partition that has not moved for so long is read, to find out whether it has any record left.
-const PROBE_AFTER: Duration = Duration::from_secs(5);
-/// Such a read needs only the first record of each partition.
-const PROBE_BYTES: i32 = 16 << 10;
-
-/// Some offsets of each of some partitions.
-type Offsets = BTreeMap<TopicPartition, Range<i64>>;
-
-/// The wait of one fed topic's partitions for its sources. Clones share it.
-#[derive(Clone)]
-pub(crate) struct SourceWait(Arc<Shared>);
-
-struct Shared {
-    check: SharedRequest<Check>,
-    checker: Mutex<Checker>,
-}
-
-/// How far the sources are forwarded.
-#[derive(Clone)]
-struct Check {
-    forwarded_until: Option<Instant>,
-    /// What keeps that time from advancing.
-    awaited: Option<AwaitedSource>,
-}
-
-impl SourceWait {
-    pub(crate) fn new(fed_topics: &FedTopics, topic: &Arc<str>) -> Self {
-        let sources = fed_topics.upstream_of(topic);
-        let checker = Checker {
-            topic: Arc::clone(topic),
-            forwarding: Forwarding::new(fed_topics.in_stages(sources.clone())),
-            sources,
-            coordinator: None,
-            failing_since: None,
-            probe: None,
-            next_probe: Instant::now(),
-            stall: None,
-            log: FailureLog::default(),
-        };
-
-        Self(Arc::new(Shared { check: SharedRequest::new(CHECK_SPACING), checker: Mutex::new(checker) }))
-    }
-
+impl ConsumerHandle {
     /// Waits until the records that the sources hold now are forwarded, and meanwhile keeps the report of the
     /// claim `key` current. Returns `false` if the member or the claim ends before.
-    pub(crate) async fn until_forwarded(&self, member: &ConsumerHandle, key: &TopicPartition) -> bool {
+    pub(crate) async fn until_forwarded(&self, sources: &SourceWait, key: &TopicPartition) -> bool {
         let since = Instant::now();
 
         loop {
-            let Ok(Some(check)) = member.system.send(CheckSources(self.clone())).await else { return false };
-            let Some(claim) = member.registry.get(key) else { return false };
+            let Ok(Some(check)) = self.system.send(CheckSources(sources.clone())).await else { return false };
+            let Some(claim) = self.registry.get(key) else { return false };
 
             if check.forwarded_until >= Some(since) {
                 claim.state_report().awaited_source = None;
@@ -103,11 +38,7 @@ struct CheckSources(SourceWait);
 impl Handler<CheckSources> for ConsumerSystem {
     type Result = ResponseFuture<Option<Check>>;
 
-    fn handle(
-        &mut self,
-        CheckSources(SourceWait(shared)): CheckSources,
-        _: &mut Self::Context,
-    ) -> Self::Result {
+    fn handle(&mut self, CheckSources(sources): CheckSources, _: &mut Self::Context) -> Self::Result {
         let claiming = self.kind.claiming().cloned();
         let client = self.monitor.offsets_client();
         let asked_at = Instant::now();
@@ -115,229 +46,24 @@ impl Handler<CheckSources> for ConsumerSystem {
         Box::pin(async move {
             let claiming = claiming.filter(|claiming| !claiming.is_stopping())?;
 
-            let check = async { shared.checker.lock().await.check(&claiming, &client).await };
-            Some(shared.check.response(asked_at, check).await)
+            let list_logs =
+                async |topics| all_bounds(list(&claiming, &client, &Scope::Topics(topics), None).await?);
+            Some(sources.check(asked_at, &claiming.config, &client, list_logs).await)
         })
     }
 }
 
-/// What one check leaves for the next.
-struct Checker {
-    topic: Arc<str>,
-    sources: Topics,
-    forwarding: Forwarding,
-    /// The group's coordinator, until a request to it fails.
-    coordinator: Option<BrokerAddress>,
-    /// Since when all checks have failed.
-    failing_since: Option<Instant>,
-    /// The result of the running [`find_gaps`].
-    probe: Option<oneshot::Receiver<Offsets>>,
-    next_probe: Instant,
-    stall: Option<Stall>,
-    log: FailureLog,
-}
-
-/// Why a partition stands still, or who reads it.
-struct Stall {
-    partition: TopicPartition,
-    description: String,
-    asked_at: Instant,
-}
-
-impl Checker {
-    async fn check(&mut self, claiming: &Claiming, client: &ClusterClient) -> Check {
-        let admin = KafkaAdmin::with(client.clone()).of_groups_in_kafka().asking_once();
-        self.take_gaps();
-
-        let awaited = match self.observe(claiming, client, &admin).await {
-            Ok(observation) => {
-                self.failing_since = None;
-                self.forwarding.observe(&observation);
-                self.begin_probe(claiming, client);
-                self.slowest_partition(claiming, &admin).await
-            }
-            Err(why) => {
-                let since = *self.failing_since.get_or_insert_with(Instant::now);
-                Some(awaited_since(since, format!("their sources, whose progress is unknown: {why}")))
-            }
-        };
-
-        if let Some(AwaitedSource { description, stalled_since: Some(_), .. }) = &awaited {
-            let message = "due timers wait for a source that makes no progress";
-            log_failure!(self.log, warn, message, description, topic = %self.topic, waits_for = description);
-        }
-        Check { forwarded_until: self.forwarding.forwarded_until(), awaited }
+/// Fails unless the start and the end of every log are known.
+fn all_bounds(listing: Listing) -> Result<Offsets, String> {
+    // A hidden source may have records, so `troupe.allow.missing.topics` does not apply.
+    if let Some(missing) = listing.missing {
+        return Err(format!("{missing} does not exist, or an ACL hides it"));
     }
 
-    async fn observe(
-        &mut self,
-        claiming: &Claiming,
-        client: &ClusterClient,
-        admin: &KafkaAdmin,
-    ) -> Result<Observation, String> {
-        let group = &claiming.config.group_id;
-        let coordinator = match self.coordinator.take() {
-            Some(known) => known,
-            None => admin.coordinator_of(group).await.map_err(|error| error.to_string())?,
-        };
-
-        let stored = admin.stored_at(&coordinator, group).await.map_err(|error| error.to_string())?;
-        let committed = stored.into_iter().map(|(key, stored)| (key, stored.offset)).collect();
-        self.coordinator = Some(coordinator);
-
-        let listed_at = Instant::now();
-        let listing = list(claiming, client, &Scope::Topics(self.sources.clone()), None).await?;
-
-        // A hidden source may have records, so `troupe.allow.missing.topics` does not apply.
-        if let Some(missing) = listing.missing {
-            return Err(format!("{missing} does not exist, or an ACL hides it"));
-        }
-
-        let mut logs = BTreeMap::new();
-        for (key, bounds) in listing.logs {
-            let bounds = bounds.map_err(|why| format!("the end of {key} is unknown: {why}"))?;
-            logs.insert(key, bounds);
-        }
-        Ok(Observation { committed, logs, listed_at })
+    let mut logs = Offsets::new();
+    for (key, bounds) in listing.logs {
+        let bounds = bounds.map_err(|why| format!("the end of {key} is unknown: {why}"))?;
+        logs.insert(key, bounds);
     }
-
-    /// The unfinished partition that has stood still for the longest time.
-    async fn slowest_partition(&mut self, claiming: &Claiming, admin: &KafkaAdmin) -> Option<AwaitedSource> {
-        let unfinished = self.forwarding.unmoved_for(Duration::ZERO);
-        let (key, slowest) = unfinished.min_by_key(|(_, unfinished)| unfinished.moved_at)?;
-
-        let key = key.clone();
-        let moved_at = slowest.moved_at;
-        let Range { start, end } = slowest.offsets;
-        let mut description = format!("{key}, which is forwarded up to offset {start} of {end}");
-
-        if moved_at.elapsed() >= GRACE {
-            let cause = self.explain_stall(&key, start, claiming, admin).await;
-            description += &format!(" and makes no progress; {cause}");
-        }
-        Some(awaited_since(moved_at, description))
-    }
-
-    /// Says why a partition stands at `offset`, or who owns it. The brokers are asked once in [`GRACE`].
-    async fn explain_stall(
-        &mut self,
-        key: &TopicPartition,
-        offset: i64,
-        claiming: &Claiming,
-        admin: &KafkaAdmin,
-    ) -> String {
-        let is_current = |stall: &&Stall| stall.partition == *key && stall.asked_at.elapsed() < GRACE;
-        if let Some(stall) = self.stall.as_ref().filter(is_current) {
-            return stall.description.clone();
-        }
-
-        let last_stable_offset = admin.clone().with_read_committed(true).offset_at(key, LATEST).await;
-        let description = if last_stable_offset == Ok(offset) {
-            "a transaction is open there, which hides the later records until its producer ends it or it \
-             times out"
-                .to_owned()
-        } else {
-            describe_owner(admin, &claiming.config.group_id, key).await
-        };
-
-        self.stall = Some(Stall {
-            partition: key.clone(),
-            description: description.clone(),
-            asked_at: Instant::now(),
-        });
-        description
-    }
-
-    /// Reads the partitions that stand still, unless that has just been done.
-    fn begin_probe(&mut self, claiming: &Claiming, client: &ClusterClient) {
-        if self.probe.is_some() || Instant::now() < self.next_probe {
-            return;
-        }
-
-        let unmoved = self.forwarding.unmoved_for(PROBE_AFTER);
-        let offsets: Offsets =
-            unmoved.map(|(key, unfinished)| (key.clone(), unfinished.offsets.clone())).collect();
-        if offsets.is_empty() {
-            return;
-        }
-
-        let gaps = find_gaps(KafkaAdmin::with(client.clone()), ReadOptions::from(&*claiming.config), offsets);
-        let (mut sender, receiver) = oneshot::channel();
-        self.probe = Some(receiver);
-        self.next_probe = Instant::now() + GRACE;
-
-        tasks::spawn_local(async move {
-            tokio::select! {
-                biased;
-                () = sender.closed() => {}
-                gaps = gaps => {
-                    // The member may have ended.
-                    let _ = sender.send(gaps);
-                }
-            }
-        });
-    }
-
-    fn take_gaps(&mut self) {
-        let Some(probe) = &mut self.probe else { return };
-        let gaps = match probe.try_recv() {
-            Err(oneshot::error::TryRecvError::Empty) => return,
-            ended => ended.unwrap_or_default(),
-        };
-
-        self.probe = None;
-        for (key, offsets) in gaps {
-            self.forwarding.note_gap(key, offsets);
-        }
-    }
-}
-
-fn awaited_since(since: Instant, description: String) -> AwaitedSource {
-    let stalled_since = (since.elapsed() >= GRACE).then(|| clock::now() - since.elapsed());
-    AwaitedSource { description, stalled_since }
-}
-
-async fn describe_owner(admin: &KafkaAdmin, group: &str, key: &TopicPartition) -> String {
-    let members = match admin.consumers(group).await {
-        Ok(described) => described.map(|described| described.members).unwrap_or_default(),
-        Err(error) => return format!("its owner is unknown: {error}"),
-    };
-
-    match members.iter().find(|member| member.partitions.contains(key)) {
-        Some(owner) => format!(
-            "its owner is member {} (client {} at {}), whose status says whether it is paused or stopped",
-            owner.id, owner.client_id, owner.host
-        ),
-        None => {
-            "it has no owner; check that the group's members subscribe to it, and that their rebalance ends"
-                .to_owned()
-        }
-    }
-}
-
-/// Returns those of these offsets that have no committed record. If the cleaner has removed the last batches
-/// of a log, no member's position passes them, and so no commit does.
-async fn find_gaps(admin: KafkaAdmin, read: ReadOptions, mut offsets: Offsets) -> Offsets {
-    let options = PartitionReadOptions {
-        until: ReadUntil::HighWatermark,
-        read,
-        fetch_bytes: PROBE_BYTES,
-        ..PartitionReadOptions::default()
-    };
-
-    let starts =
-        Vec::from_iter(offsets.iter().map(|(key, offsets)| (key.clone(), StartAt::Offset(offsets.start))));
-    let mut reader = admin.read_partitions(starts, options).await;
-
-    while let Some(next) = reader.next().await {
-        // The next probe tries again.
-        let Ok(record) = next else { return Offsets::new() };
-
-        let key = TopicPartition::new(record.topic(), record.partition());
-        if offsets.get(&key).is_some_and(|offsets| offsets.contains(&record.offset())) {
-            offsets.remove(&key);
-        }
-        reader.leave(&key);
-    }
-    offsets
+    Ok(logs)
 }

@@ -28,13 +28,13 @@ use crate::base::tasks::with_runtime;
 use crate::data::record::ReadOptions;
 use crate::data::record::decoder::Decoder;
 use crate::data::registry::{Puller, TopicRegistry};
+use crate::services::joins::FedTopics;
 use crate::system::consumer_system::error::{StartError, has_shut_down};
 use crate::system::consumer_system::kind::MemberKind;
 use crate::system::consumer_system::life::Life;
 use crate::system::consumer_system::parts::ports::{Ports, progress_name};
 use crate::system::consumer_system::{ConsumerSystem, Status};
 use crate::system::group_view::GroupViewError;
-use crate::system::subscription::fed_topics::FedTopics;
 use crate::system::subscription::subscribed::Subscribed;
 
 /// A system that returns no status in this time is hung: it waits only 1 s for a child and 2 s for an added

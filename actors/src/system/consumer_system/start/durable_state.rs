@@ -3,19 +3,28 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::ArbiterHandle;
 use futures_util::FutureExt as _;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::producer::{TOPIC_NAME_RULE, is_topic_name};
+use tokio::time::sleep;
 
-use super::builder::Builder;
+use super::builder::{Builder, OnOutage};
+use crate::base::failure_log::{FailureLog, log_failure};
 use crate::clients::brokers::ClusterClient;
+use crate::services::joins::FedTopics;
+use crate::services::joins::source_offsets::{Join, Objection, SourceTopic};
+use crate::services::joins::source_wait::SourceWait;
 use crate::services::state::{Changelog, Member};
-use crate::system::consumer_system::catching_up::{SharedListings, SourceWait};
-use crate::system::subscription::fed_topics::FedTopics;
+use crate::system::consumer_system::StartError;
+use crate::system::consumer_system::catching_up::SharedListings;
 use crate::system::subscription::subscribed::{Subscribed, Topics, dead_letter_topics};
+
+/// The time until the check of a join is repeated during an outage.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Refuses a member whose state could differ from its offsets.
 pub(super) fn check(all: &[Subscribed], config: &ConsumerConfig, has_listener: bool) -> Result<(), String> {
@@ -52,6 +61,49 @@ pub(super) fn check(all: &[Subscribed], config: &ConsumerConfig, has_listener: b
     Ok(())
 }
 
+/// Waits until the brokers have confirmed that no join would forward its sources a second time.
+pub(super) async fn check_joins(
+    all: &[Subscribed],
+    client: &ClusterClient,
+    config: &ConsumerConfig,
+    on_outage: OnOutage,
+) -> Result<(), StartError> {
+    for join in Vec::from_iter(all.iter().filter_map(|fed| join_of(fed, all))) {
+        let log = FailureLog::default();
+
+        while let Err(objection) = join.check(client, config).await {
+            let why = match objection {
+                Objection::Refusal(why) => {
+                    return Err(StartError::Subscription(format!("topic {}: {why}", join.fed_topic)));
+                }
+                Objection::Outage(why) if on_outage == OnOutage::Fail => return Err(StartError::Group(why)),
+                Objection::Outage(why) => why,
+            };
+
+            let message = "the member has not checked the offsets of its sources yet, and keeps trying";
+            log_failure!(log, error, message, &why, topic = %join.fed_topic, why);
+            sleep(RETRY_DELAY).await;
+        }
+    }
+    Ok(())
+}
+
+/// `None` if the subscription has no `fed_by`.
+fn join_of(fed: &Subscribed, all: &[Subscribed]) -> Option<Join> {
+    let changelog_of = |topic: &str| {
+        let subscribed = all.iter().find(|subscribed| subscribed.topics.name() == Some(topic))?;
+        subscribed.handler.as_ref()?.handling().changelog.clone()
+    };
+    let source = |topic: &Arc<str>| SourceTopic { topic: Arc::clone(topic), changelog: changelog_of(topic) };
+
+    let handling = fed.handler.as_ref()?.handling();
+    Some(Join {
+        fed_topic: fed.topics.name()?.into(),
+        changelog: handling.changelog.clone()?,
+        sources: handling.sources.as_ref()?.iter().map(source).collect(),
+    })
+}
+
 /// Gives each subscription with durable state what it needs of its member.
 pub(super) fn connect(
     builder: &Builder,
@@ -75,7 +127,7 @@ pub(super) fn connect(
 
                 // Only afterwards does the partition's log have all that the timer must wait for.
                 if let Some(sources) = sources
-                    && !sources.until_forwarded(member, &key).await
+                    && !member.until_forwarded(&sources, &key).await
                 {
                     return false;
                 }

@@ -7,6 +7,4 @@ mod first_join;
 mod layout;
 mod rebalance_closures;
 mod selecting;
-#[cfg(feature = "state")]
-mod source_offsets;
 mod stored_offsets;

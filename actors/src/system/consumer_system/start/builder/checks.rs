@@ -4,13 +4,13 @@ use kafka_troupe_proto::config::Coordination;
 
 use super::Builder;
 use crate::data::start_offset::Declaration;
+use crate::services::joins::FedTopics;
 use crate::system::consumer_system::control::flushing::flush_refusal;
 #[cfg(feature = "state")]
 use crate::system::consumer_system::start::durable_state;
 use crate::system::consumer_system::start::selecting;
 use crate::system::consumer_system::start::stored_offsets::StoringMember;
-use crate::system::subscription::fed_topics::FedTopics;
-use crate::system::subscription::{retry_topics, subscribed};
+use crate::system::subscription::{fed_topics, retry_topics, subscribed};
 
 impl Builder {
     /// Checks that the subscriptions fit the other settings, and adds the subscriptions of their retry
@@ -43,7 +43,7 @@ impl Builder {
             set.prepare(&self.subscribed, &mut self.config)?;
         }
 
-        FedTopics::prepare(&self.subscribed, &mut self.config)
+        fed_topics::prepare(&self.subscribed, &mut self.config)
     }
 
     pub(super) fn storing_member(&self) -> StoringMember<'_> {

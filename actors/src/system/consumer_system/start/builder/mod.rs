@@ -16,8 +16,6 @@ use kafka_troupe_proto::zk::ConsumerId;
 use super::durable_state;
 use super::first_join::StartGuard;
 use super::layout::{StreamLayout, StreamPlan};
-#[cfg(feature = "state")]
-use super::source_offsets::Join;
 use super::stored_offsets::with_partition_actors;
 use crate::actors::coordinator::{Requirements, Selection};
 use crate::actors::offset_committer::{Inherited, MemoryStore};
@@ -394,9 +392,7 @@ impl Builder {
 
         let client = ClusterClient::new(&brokers, connect.clone());
         #[cfg(feature = "state")]
-        for join in Vec::from_iter(self.subscribed.iter().filter_map(|fed| Join::of(fed, &self.subscribed))) {
-            join.check(&client, &self.config, on_outage).await?;
-        }
+        durable_state::check_joins(&self.subscribed, &client, &self.config, on_outage).await?;
 
         #[cfg(feature = "state")]
         durable_state::connect(&self, &self.subscribed, &fed_topics, &self.config, &client);

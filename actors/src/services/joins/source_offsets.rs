@@ -9,42 +9,34 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
-use tokio::time::sleep;
 use tracing::warn;
 
-use super::builder::OnOutage;
-use crate::base::failure_log::{FailureLog, log_failure};
 use crate::clients::brokers::{ClusterClient, Topics};
 use crate::services::admin::{AdminError, KafkaAdmin, KafkaMember};
 use crate::services::state::last_mark;
-use crate::system::consumer_system::StartError;
-use crate::system::subscription::subscribed::Subscribed;
-
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The topics of one subscription with `fed_by`.
-pub(super) struct Join {
-    fed_topic: Arc<str>,
-    changelog: Arc<str>,
-    sources: Vec<Source>,
+pub(crate) struct Join {
+    pub(crate) fed_topic: Arc<str>,
+    pub(crate) changelog: Arc<str>,
+    pub(crate) sources: Vec<SourceTopic>,
 }
 
-struct Source {
-    topic: Arc<str>,
+pub(crate) struct SourceTopic {
+    pub(crate) topic: Arc<str>,
     /// Set if the source has durable state itself.
-    changelog: Option<Arc<str>>,
+    pub(crate) changelog: Option<Arc<str>>,
 }
 
 /// A group's offset for each partition of the sources that has one.
 type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Why a check has not passed.
-enum Objection {
+pub(crate) enum Objection {
     /// The member must not start, for this reason.
     Refusal(String),
     /// The brokers have not answered, for this reason.
@@ -52,47 +44,13 @@ enum Objection {
 }
 
 impl Join {
-    pub(super) fn of(fed: &Subscribed, all: &[Subscribed]) -> Option<Self> {
-        let changelog_of = |topic: &str| {
-            let subscribed = all.iter().find(|subscribed| subscribed.topics.name() == Some(topic))?;
-            subscribed.handler.as_ref()?.handling().changelog.clone()
-        };
-        let source = |topic: &Arc<str>| Source { topic: Arc::clone(topic), changelog: changelog_of(topic) };
-
-        let handling = fed.handler.as_ref()?.handling();
-        Some(Self {
-            fed_topic: fed.topics.name()?.into(),
-            changelog: handling.changelog.clone()?,
-            sources: handling.sources.as_ref()?.iter().map(source).collect(),
-        })
-    }
-
-    pub(super) async fn check(
+    pub(crate) async fn check(
         &self,
         client: &ClusterClient,
         config: &ConsumerConfig,
-        on_outage: OnOutage,
-    ) -> Result<(), StartError> {
+    ) -> Result<(), Objection> {
         let admin = KafkaAdmin::with(client.clone()).of_groups_in_kafka();
-        let check = Check { join: self, client, admin, config };
-        let log = FailureLog::default();
-
-        loop {
-            let why = match check.run().await {
-                Ok(()) => return Ok(()),
-                Err(Objection::Refusal(why)) => {
-                    return Err(StartError::Subscription(format!("topic {}: {why}", self.fed_topic)));
-                }
-                Err(Objection::Outage(why)) if on_outage == OnOutage::Fail => {
-                    return Err(StartError::Group(why));
-                }
-                Err(Objection::Outage(why)) => why,
-            };
-
-            let message = "the member has not checked the offsets of its sources yet, and keeps trying";
-            log_failure!(log, error, message, &why, topic = %self.fed_topic, why);
-            sleep(RETRY_DELAY).await;
-        }
+        Check { join: self, client, admin, config }.run().await
     }
 }
 
@@ -142,7 +100,7 @@ impl Check<'_> {
     async fn sources_that_need_offsets(&self) -> Result<Vec<Arc<str>>, Objection> {
         let mut topics = Vec::new();
 
-        for Source { topic, changelog } in &self.join.sources {
+        for SourceTopic { topic, changelog } in &self.join.sources {
             let has_used_changelog = match changelog {
                 Some(changelog) => self.has_had_records(changelog).await?,
                 None => false,
