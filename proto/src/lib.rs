@@ -10,6 +10,7 @@
 //! - `kafka`: codecs for requests, responses and record batches.
 //! - `zk`: znode paths and formats, and topic filters.
 //! - `group`: partition assignment, the state machines of groups, and failure policies.
+//! - `lineage`: whether a log was recreated or truncated under a position.
 //! - `input`, `offset_lines`: size limits, encodings and errors of the files that users supply.
 //! - `java`: the Java hash arithmetic that Kafka uses.
 #![deny(missing_docs)]
@@ -39,6 +40,8 @@ pub mod json_text;
 pub mod kafka;
 #[doc(hidden)]
 pub mod letters;
+#[doc(hidden)]
+pub mod lineage;
 #[doc(hidden)]
 pub mod offset_lines;
 mod partitioner;

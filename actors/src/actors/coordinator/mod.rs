@@ -16,8 +16,8 @@
 //! | `groupless.rs` | A chosen partition that is missing | Read the topics, and grant their partitions |
 //!
 //! Before the member first registers, `security.rs` checks that the brokers suit its settings, and
-//! `requirements.rs` warns if they lack what a subscription may need. `topic_ids.rs` tells a recreated topic
-//! from a stale broker. `events.rs` counts the machine's inputs by cause.
+//! `requirements.rs` warns if they lack what a subscription may need. `topic_ids.rs` holds back a topic
+//! whose id is disputed. `events.rs` counts the machine's inputs by cause.
 //!
 //! A further kind of group is one more module that implements `Backend`, and one more arm in
 //! `backend::choose`.

@@ -19,7 +19,7 @@
 //!   report an id that this node lists as superseded, the topic gets no new partitions and no commits. Other
 //!   topics continue. Its claims keep their positions, and commit them again if the hold ends with the same
 //!   id.
-//! * Another id may come from a stale broker, so it counts only once `topic_ids.rs` has confirmed it. If an
+//! * Another id may come from a stale broker, so it counts only once it has passed an `IdCheck`. If an
 //!   earlier id counts again, the reset goes to the position that the claim, or this member's last one, had
 //!   in that topic.
 //! * KIP-848 grants topics by id, and other members may get the new topic at once. A claim therefore waits

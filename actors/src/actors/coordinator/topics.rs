@@ -14,16 +14,14 @@ use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::zk::broker::SecurityProtocol;
 use kafka_troupe_proto::zk::paths;
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
-use kafka_troupe_proto::zk::topic_ids::{Standing, TopicIds};
-use tokio::time::Instant;
+use kafka_troupe_proto::zk::topic_ids::TopicIds;
 
-use super::topic_ids::{Dispute, ReportedId};
 use super::zookeeper::{IdRecord, Znodes};
 use super::{Core, RebalanceCoordinator};
 use crate::actors::offset_committer::TopicNodes;
 use crate::actors::zk_session::WATCH;
 use crate::base::supervise::Slot;
-use crate::clients::brokers::{BrokerAddress, ClusterClient, topic_denial};
+use crate::clients::brokers::{BrokerAddress, ClusterClient, Dispute, ReportedId, topic_denial};
 use crate::data::lease::SessionEpoch;
 use crate::services::topic_metadata::{
     Changes, Confirmed, Follow, MetadataError, MetadataSnapshot, Outdated, ReportAgain, Scope, TopicMetadata,
@@ -257,7 +255,7 @@ impl TopicReader {
             topic: name,
             partitions: &topic.partitions,
             id,
-            since: earlier_dispute.map_or_else(Instant::now, |dispute| dispute.since),
+            earlier_dispute,
         };
         let record = match ids {
             TopicIdStore::Znodes(znodes) => znodes.in_session(session).record_topic_id(&reported).await?,
@@ -296,9 +294,7 @@ async fn record_in_memory(topic: &Topic, reported: &ReportedId<'_>, ids_seen: &A
         return IdRecord::Current(last.incarnation);
     }
 
-    let standing = topic.known_ids.standing(reported.id.0);
-    let is_change = standing != Standing::Present && topic.known_ids != TopicIds::default();
-    if is_change && let Err(dispute) = reported.confirm(standing == Standing::Earlier).await {
+    if let Err(dispute) = reported.confirm(&topic.known_ids).await {
         return IdRecord::Disputed(dispute);
     }
 

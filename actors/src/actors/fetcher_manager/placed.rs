@@ -7,9 +7,8 @@ use tokio::time::Instant;
 
 use super::Assigned;
 use super::placements::LookupWork;
-use super::truncation::is_new_leader;
 use crate::clients::brokers::Led;
-use crate::data::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition};
+use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
 /// How long every lookup must report a lower leader epoch before it is accepted. Lookups rotate among the
 /// brokers, so one stale broker cannot make the topic look recreated.
@@ -143,7 +142,7 @@ impl Placed {
             Some(Doubt::Missing)
         } else if self.out_of_range {
             Some(Doubt::OutOfRange)
-        } else if is_new_leader(claim, self.epoch) {
+        } else if claim.log.lineage().question(claim.topic_partition.partition, self.epoch).is_some() {
             Some(Doubt::NewLeader)
         } else {
             None
@@ -159,7 +158,7 @@ impl Placed {
 
     /// Whether metadata is older than the leader that the partition was last fetched from.
     pub(super) fn is_stale(&self, led: &Led) -> bool {
-        led.epoch.is_some_and(|epoch| epoch < self.assigned.partition.log.leader_epoch())
+        self.assigned.partition.log.lineage().is_ahead_of(led.epoch)
     }
 
     /// Handles stale metadata: waits for newer, and moves to the leader `led` only once that has taken too
@@ -174,7 +173,7 @@ impl Placed {
 
         let since = self.lower_epoch_since.unwrap_or(now);
         if now.saturating_duration_since(since) >= LOWER_EPOCH_GRACE {
-            self.assigned.partition.log.set_leader_epoch(NO_EPOCH);
+            self.assigned.partition.log.update_lineage(|lineage| lineage.follow(None));
             self.move_to(led, work);
         } else {
             self.wait(retry_at, "the brokers' metadata names a leader of an earlier epoch".to_owned());
@@ -227,7 +226,7 @@ impl Placed {
     pub(super) fn fetch_at(&mut self, broker: i32) -> Assigned {
         // Where metadata has no epoch, the claim's is cleared: it would be fenced for ever after the next
         // election.
-        self.assigned.partition.log.set_leader_epoch(self.epoch.unwrap_or(NO_EPOCH));
+        self.assigned.partition.log.update_lineage(|lineage| lineage.follow(self.epoch));
 
         self.out_of_range_at = None;
         self.needs_repair = false;

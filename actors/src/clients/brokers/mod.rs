@@ -26,6 +26,7 @@
 //! | `pool` | Keeps idle connections, and lends them |
 //! | `lookups`, `leaders` | Request metadata and coordinators, and index the leaders of a response |
 //! | `log_ends` | Asks a leader for offsets |
+//! | `id_disputes` | Asks all brokers about a topic id that may be stale |
 //! | `topic_settings` | Asks whether a topic is compacted, or deletes its records early |
 //! | `seed_finder` | Finds the first brokers without `bootstrap.servers` |
 //! | `security_check` | Checks at startup that the brokers accept the security settings |
@@ -34,6 +35,7 @@
 mod acl;
 mod client;
 mod cluster;
+mod id_disputes;
 mod leaders;
 pub(crate) mod log_ends;
 mod lookups;
@@ -57,6 +59,7 @@ pub(crate) use acl::{Acl, denied_topics, hint, topic_denial};
 pub(crate) use client::{ClusterClient, Unanswered};
 pub(crate) use cluster::Cluster;
 pub(crate) use cluster::{LEADER_LIFETIME, OUTAGE_QUIET_PERIOD, RETRY_QUIET_PERIOD};
+pub(crate) use id_disputes::{Dispute, ReportedId};
 pub(crate) use leaders::{Leaders, Led};
 pub(crate) use log_ends::{LeaderConnection, Listed};
 pub(crate) use lookups::metadata_request;

@@ -178,7 +178,7 @@ fn a_claim_that_is_being_flushed_learns_that_its_topic_was_recreated() {
 #[test]
 fn a_renewed_claim_needs_a_new_position_exactly_if_the_one_before_did() {
     let (partition, _lease) = claim(Some(10));
-    partition.log.set_last_epoch(4);
+    partition.log.update_lineage(|lineage| lineage.fetched(4));
     assert!(!partition.renewed().commits.incarnation.is_outdated());
     partition.topic_recreated();
     let renewed = partition.renewed();

@@ -65,7 +65,7 @@ pub(in super::super) struct AddressedChunk {
 
 impl Entry {
     pub(super) fn new(assigned: Assigned, stream: usize, follows: bool, order: u64) -> Self {
-        let topic_id = assigned.partition.log.topic_id();
+        let topic_id = assigned.partition.log.lineage().topic_id();
         let next = assigned.partition.positions.fetched();
 
         Self {
@@ -92,7 +92,7 @@ impl Entry {
             return false;
         }
 
-        self.topic_id = self.assigned.partition.log.topic_id();
+        self.topic_id = self.assigned.partition.log.lineage().topic_id();
         self.topic_id.is_some()
     }
 
@@ -164,9 +164,7 @@ impl Entry {
         let fetch_offset = std::mem::replace(&mut self.next, next_offset);
 
         let claim = Arc::clone(&self.assigned.partition);
-        if leader_epoch >= 0 {
-            claim.log.set_last_epoch(leader_epoch);
-        }
+        claim.log.update_lineage(|lineage| lineage.fetched(leader_epoch));
         let whole_batches = &fetched.records[..bytes];
         // The claim notes the leader epochs and the timestamps of these batches.
         claim.evidence.fetched(whole_batches, fetch_offset, next_offset, leader_epoch);

@@ -235,7 +235,7 @@ async fn read_committed_ends_at_the_last_stable_offset() {
 #[actix::test]
 async fn leader_epochs_are_sent_and_those_of_batches_noted() {
     let mut bench = bench();
-    bench.claims[0].log.set_leader_epoch(5);
+    bench.claims[0].log.update_lineage(|lineage| lineage.follow(Some(5)));
     let (wanted, _) = bench.ask();
     let epochs: Vec<_> = wanted.partitions.iter().map(|(_, it)| it.leader_epoch).collect();
     assert_eq!(epochs, [5, -1, -1]);
@@ -348,7 +348,7 @@ async fn a_session_is_planned_from_what_changed() {
     rotation.remove(&claims[8].topic_partition);
     assert_eq!(changes(&mut rotation, Support::Session), (vec![7], vec![8]));
     claims[1].gate.close();
-    claims[2].log.set_leader_epoch(3);
+    claims[2].log.update_lineage(|lineage| lineage.follow(Some(3)));
     claims[3].log.set_ends(1_001, 1_001);
     tokio::time::advance(LONGEST_REVIEW).await;
     assert_eq!(changes(&mut rotation, Support::Session), (vec![2, 3], vec![1]));

@@ -8,11 +8,10 @@ use kafka_troupe_proto::zk::topic_ids::{self, Standing, TopicIds};
 use kafka_troupe_proto::zk::{paths, topic};
 
 use super::Znodes;
-use crate::actors::coordinator::topic_ids::{Dispute, ReportedId};
 use crate::actors::coordinator::topics::{Incarnation, Topic};
 use crate::actors::zk_session::{NO_WATCH, WATCH};
 use crate::base::tasks;
-use crate::clients::brokers::BrokerAddress;
+use crate::clients::brokers::{BrokerAddress, Dispute, ReportedId};
 use crate::clients::zookeeper::{ZkError, port::Stat};
 
 /// The number of attempts when other members write the same node concurrently.
@@ -106,13 +105,12 @@ impl Znodes {
             let written = match self.data(&path, WATCH).await {
                 Ok((data, stat)) => {
                     let known = TopicIds::parse(&data);
-                    let standing = known.standing(id.0);
-                    if standing == Standing::Present {
+                    if known.standing(id.0) == Standing::Present {
                         let since = topic_ids::since(stat.version, stat.mzxid);
                         return Ok(IdRecord::Current(Incarnation(since)));
                     }
 
-                    if let Err(dispute) = reported.confirm(standing == Standing::Earlier).await {
+                    if let Err(dispute) = reported.confirm(&known).await {
                         return Ok(IdRecord::Disputed(dispute));
                     }
                     self.supersede_topic_id(reported, &known, &stat).await

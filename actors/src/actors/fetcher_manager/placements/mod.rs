@@ -229,14 +229,15 @@ impl Placements {
             }
 
             let log = &placed.assigned.partition.log;
-            let Some(claimed) = log.topic_id() else { continue };
+            let lineage = log.lineage();
+            let reported = leaders.topic_id(&key.topic);
 
-            match leaders.topic_id(&key.topic) {
-                Some(reported) if reported == claimed => {}
-                Some(_) => {
-                    disputed.insert(Arc::clone(&key.topic), claimed);
-                }
-                None => log.set_topic_id(None),
+            if reported.is_none() {
+                log.update_lineage(|lineage| lineage.set_topic_id(None));
+            } else if let Some(claimed) = lineage.topic_id()
+                && lineage.is_other_topic(reported)
+            {
+                disputed.insert(Arc::clone(&key.topic), claimed);
             }
         }
         disputed

@@ -243,7 +243,7 @@ async fn a_position_is_validated_before_fetching_from_a_new_leader() {
     let found = lead(&mut bench, 4);
     assert_eq!(keys(&found.fetch[&7]), [0, 1], "nothing was read under another");
     assert_eq!((first.log.leader_epoch(), second.log.leader_epoch()), (4, 4));
-    first.log.set_last_epoch(4);
+    first.log.update_lineage(|lineage| lineage.fetched(4));
     bench.placements.fetcher_gone(7, |_| true, "it exited", now);
     let found = lead(&mut bench, 5);
     assert_eq!((keys(&found.fetch[&7]), found.resolve[&7].len()), (vec![1], 1));
@@ -263,8 +263,8 @@ async fn a_position_is_validated_before_fetching_from_a_new_leader() {
 async fn a_persistent_lower_epoch_is_accepted_and_the_position_validated() {
     let mut bench = bench();
     let (claim, later) = (Arc::clone(&bench.claims[0]), bench.now + LOWER_EPOCH_GRACE);
-    claim.log.set_leader_epoch(5);
-    claim.log.set_last_epoch(5);
+    claim.log.update_lineage(|lineage| lineage.follow(Some(5)));
+    claim.log.update_lineage(|lineage| lineage.fetched(5));
     let lead = |bench: &mut Bench, now, epoch| {
         let led = Led { broker: 7, epoch: Some(epoch) };
         bench.placements.leaders_found(&bench.topics, |_| Ok(led), now, now)
@@ -286,7 +286,7 @@ async fn a_lower_epoch_is_not_believed_while_another_broker_disagrees() {
     for other in [of(5), Err("no leader".to_owned())] {
         let mut bench = bench();
         let (claim, now) = (Arc::clone(&bench.claims[0]), bench.now);
-        claim.log.set_leader_epoch(5);
+        claim.log.update_lineage(|lineage| lineage.follow(Some(5)));
         for (at, led) in [(now, of(0)), (now, other.clone()), (now + LOWER_EPOCH_GRACE, of(0))] {
             bench.placements.leaders_found(&bench.topics, |_| led.clone(), at, at);
             bench.placements.failed(&FETCHING, &claim, Disposition::Retry, "why", now);

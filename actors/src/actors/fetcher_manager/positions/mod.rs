@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::placements::{Doubt, InDoubt};
 use super::reset_rule::{BeyondEnd, ResetRule, reset_rule};
-use super::truncation::{self, EpochEnds, TruncationCheck, epoch_ends, may_be_truncated};
+use super::truncation::{self, EpochEnds, TruncationCheck, epoch_ends};
 use super::{BrokerAddress, FetchSettings};
 use crate::base::clock;
 use crate::base::pacing;
@@ -248,7 +248,7 @@ fn refusal(
         }
     }
 
-    if query.time.is_none() && query.candidate.is_none() && !may_be_truncated(&query.in_doubt) {
+    if query.time.is_none() && query.candidate.is_none() && truncation::question(&query.in_doubt).is_none() {
         return Some(Ok(forbidden(query.rule, old)));
     }
 
@@ -316,11 +316,11 @@ async fn conclude_and_store(store: &ResetStore, query: PositionQuery, answers: &
 
 /// Decides from the leader's answers whether a claim keeps its position.
 fn conclude(query: &PositionQuery, answers: &Answers) -> Result<PositionOutcome, ResolveError> {
-    let InDoubt { claim, doubt, .. } = &query.in_doubt;
+    let InDoubt { claim, doubt, epoch } = &query.in_doubt;
     let key = &claim.topic_partition;
     let old = claim.positions.fetched();
 
-    match truncation::check(claim, answers.epochs.get(key)) {
+    match truncation::check(claim, *epoch, answers.epochs.get(key)) {
         TruncationCheck::Failed(disposition, why) => return Err(ResolveError { disposition, why }),
         TruncationCheck::Truncated { end, epoch } => return truncated(claim, query.rule, end, epoch),
         TruncationCheck::Good if *doubt == Doubt::NewLeader => return Ok(PositionOutcome::Good),

@@ -51,7 +51,7 @@ fn truncated_at_10(reset: OffsetReset, handled: i64) -> Result<PositionOutcome, 
     partition.positions.advance_fetched(7, 15);
     partition.positions.advance_delivered(handled);
     partition.positions.ack(handled);
-    partition.log.set_last_epoch(3);
+    partition.log.update_lineage(|lineage| lineage.fetched(3));
     let it = InDoubt { claim: partition, doubt: Doubt::NewLeader, epoch: Some(4) };
     let Classified { queries: open, refused } = classify(&settings(reset), vec![it]);
     assert_eq!((open.len(), refused.len()), (1, 0), "its position may be good");
@@ -82,7 +82,7 @@ fn unhandled_records_or_the_policy_none_prevent_a_rewind() {
 #[test]
 fn resets_and_validation_wait_for_chunks_in_transit() {
     let partition = claim(0, Some(7), &Arc::new(Credit::new(2, 1_000)));
-    partition.log.set_last_epoch(3);
+    partition.log.update_lineage(|lineage| lineage.fetched(3));
     let mut chunk = FetchedChunk::new(Arc::clone(&partition), 7, 9, bytes::Bytes::new(), Vec::new());
     let refused = |doubt| {
         let it = InDoubt { claim: Arc::clone(&partition), doubt, epoch: Some(4) };
@@ -101,15 +101,13 @@ fn resets_and_validation_wait_for_chunks_in_transit() {
 
 #[test]
 fn out_of_range_triggers_a_truncation_check_only_under_a_new_leader() {
-    for (last, known, found, asked) in
-        [(3, 3, Some(4), 1), (3, 4, Some(4), 0), (-1, 3, Some(4), 0), (3, 3, None, 0), (3, 5, Some(0), 0)]
-    {
-        let partition = claim(0, Some(7), &Arc::new(Credit::new(2, 1_000)));
-        partition.log.set_last_epoch(last);
-        partition.log.set_leader_epoch(known);
-        let it = InDoubt { claim: partition, doubt: Doubt::OutOfRange, epoch: found };
-        let open = usize::from(may_be_truncated(&it));
-        assert_eq!(open, asked, "last {last}, known {known}, found {found:?}");
+    let partition = claim(0, Some(7), &Arc::new(Credit::new(2, 1_000)));
+    partition.log.update_lineage(|lineage| lineage.fetched(3));
+    partition.log.update_lineage(|lineage| lineage.follow(Some(3)));
+
+    for (epoch, is_asked) in [(4, true), (3, false)] {
+        let it = InDoubt { claim: Arc::clone(&partition), doubt: Doubt::OutOfRange, epoch: Some(epoch) };
+        assert_eq!(truncation::question(&it).is_some(), is_asked, "{epoch}");
     }
 }
 

@@ -1,23 +1,21 @@
 //! What brokers have reported about a partition's log.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::*};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::*};
 use std::time::Duration;
 
-use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::kafka::records::RecordTimes;
+use kafka_troupe_proto::lineage::Lineage;
 use tokio::time::Instant;
 
 use super::{NO_EPOCH, NO_OFFSET};
 use crate::base::clock;
 use crate::base::sync::lock;
 
-/// The topic id, the end offset, the leader epochs and the timestamps of a claim's log.
+/// The lineage, the end offset and the timestamps of a claim's log.
 pub struct LogState {
-    topic_id: Mutex<Option<TopicId>>,
+    lineage: Mutex<Lineage>,
     end: Mutex<LogEnd>,
-    leader_epoch: AtomicI32,
-    last_epoch: AtomicI32,
     appeared: AtomicBool,
     /// Timestamps of fetched records, for [`time_lag`](Self::time_lag).
     times: Mutex<RecordTimes>,
@@ -82,10 +80,8 @@ impl LogEnd {
 impl LogState {
     pub(super) fn new(appeared: bool, read_epoch: ReadEpoch) -> Self {
         Self {
-            topic_id: Mutex::default(),
+            lineage: Mutex::default(),
             end: Mutex::new(LogEnd::unknown()),
-            leader_epoch: NO_EPOCH.into(),
-            last_epoch: NO_EPOCH.into(),
             appeared: appeared.into(),
             times: Mutex::default(),
             read_epoch: read_epoch.into(),
@@ -94,22 +90,21 @@ impl LogState {
 
     /// A copy without the end offset.
     pub(super) fn renewed(&self) -> Self {
-        let new = Self::new(self.has_appeared(), self.read_epoch());
-        new.set_topic_id(self.topic_id());
-        Self { leader_epoch: self.leader_epoch().into(), last_epoch: self.last_epoch().into(), ..new }
+        Self { lineage: self.lineage().into(), ..Self::new(self.has_appeared(), self.read_epoch()) }
     }
 
-    /// The id by which the partition is fetched, or `None` if it is fetched by its topic's name.
+    /// What identifies the log of the fetched position. Without a topic id, the partition is fetched by its
+    /// topic's name.
     ///
-    /// This is the topic that the claim covers, and not the one in the latest leader lookup. Otherwise a
-    /// claim at offset 500 of a deleted topic would read on at offset 500 of the new topic, which may have
-    /// another owner.
-    pub(crate) fn topic_id(&self) -> Option<TopicId> {
-        *lock(&self.topic_id)
+    /// The id is that of the topic that the claim covers, and not the one in the latest leader lookup.
+    /// Otherwise a claim at offset 500 of a deleted topic would read on at offset 500 of the new topic, which
+    /// may have another owner.
+    pub(crate) fn lineage(&self) -> Lineage {
+        *lock(&self.lineage)
     }
 
-    pub(crate) fn set_topic_id(&self, id: Option<TopicId>) {
-        *lock(&self.topic_id) = id;
+    pub(crate) fn update_lineage<T>(&self, update: impl FnOnce(&mut Lineage) -> T) -> T {
+        update(&mut lock(&self.lineage))
     }
 
     pub(super) fn read_epoch(&self) -> ReadEpoch {
@@ -120,11 +115,9 @@ impl LogState {
         *lock(&self.read_epoch) = read_epoch;
     }
 
-    /// Forgets the epochs, which a recreated topic counts from 0.
     pub(super) fn recreated(&self) {
         self.appeared.store(true, Release);
-        self.set_leader_epoch(NO_EPOCH);
-        self.set_last_epoch(NO_EPOCH);
+        self.update_lineage(Lineage::recreated);
     }
 
     /// Whether the partition was created while the group ran, so that `troupe.new.partitions.reset` applies.
@@ -132,28 +125,19 @@ impl LogState {
         self.appeared.load(Acquire)
     }
 
-    /// The leader epoch in the latest metadata (KIP-320), or [`NO_EPOCH`].
+    /// The leader epoch that the claim's fetches name (KIP-320), or [`NO_EPOCH`].
     pub(crate) fn leader_epoch(&self) -> i32 {
-        self.leader_epoch.load(Acquire)
+        self.lineage().leader_epoch().unwrap_or(NO_EPOCH)
     }
 
     /// Whether the partition is fetched under a known leader epoch that is earlier than `epoch`.
     pub(crate) fn follows_leader_before(&self, epoch: i32) -> bool {
-        let own = self.leader_epoch();
-        own != NO_EPOCH && own < epoch
-    }
-
-    pub(crate) fn set_leader_epoch(&self, epoch: i32) {
-        self.leader_epoch.store(epoch, Release);
+        self.lineage().is_behind(Some(epoch))
     }
 
     /// The leader epoch of the last fetched batch, which detects truncation, or [`NO_EPOCH`].
     pub(crate) fn last_epoch(&self) -> i32 {
-        self.last_epoch.load(Acquire)
-    }
-
-    pub(crate) fn set_last_epoch(&self, epoch: i32) {
-        self.last_epoch.store(epoch, Release);
+        self.lineage().last_epoch().unwrap_or(NO_EPOCH)
     }
 
     /// The high watermark that a broker last reported, or [`NO_OFFSET`]. The lag counts up to it.

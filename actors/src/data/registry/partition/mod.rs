@@ -205,9 +205,10 @@ impl OwnedPartition {
         let epochs = LeaderEpochs::at(epoch_end.unwrap_or(NO_OFFSET), epoch);
         self.evidence.start(start, epochs);
 
-        let epoch = epoch.unwrap_or(NO_EPOCH);
-        self.log.set_leader_epoch(epoch);
-        self.log.set_last_epoch(epoch);
+        self.log.update_lineage(|lineage| {
+            lineage.follow(epoch);
+            lineage.moved(epoch);
+        });
 
         Self {
             has_history: start.origin != Origin::NewGroup,
@@ -218,7 +219,7 @@ impl OwnedPartition {
 
     /// Makes the claim's fetches read only the topic with this id.
     pub(crate) fn fetch_by_topic_id(&self, id: TopicId) {
-        self.log.set_topic_id(Some(id));
+        self.log.update_lineage(|lineage| lineage.set_topic_id(Some(id)));
     }
 
     /// Raises an offset that was just read from Kafka to this claim's last commit. The partition must have
@@ -239,20 +240,18 @@ impl OwnedPartition {
     }
 
     /// Records that a fetch at `offset` has found no records.
-    ///
-    /// A position without an epoch takes the epoch of the leader, which has just accepted that position.
-    /// Without an epoch, a later truncation of the log would not be detected.
     pub(crate) fn found_log_end(&self, offset: i64) {
-        let epoch = self.log.leader_epoch();
-        if epoch == NO_EPOCH {
-            return;
-        }
+        // With dual commit, a claim may start beyond the offset that its epoch was stored with.
+        let is_beyond_epoch = self.evidence.epoch_start().is_some_and(|known_until| known_until < offset);
 
-        let lacks_epoch = self.log.last_epoch() == NO_EPOCH
-            || self.evidence.epoch_start().is_some_and(|known_until| known_until < offset);
-        if lacks_epoch {
-            self.evidence.start_epochs(LeaderEpochs::at(offset, Some(epoch)));
-            self.log.set_last_epoch(epoch);
+        let taken_epoch = self.log.update_lineage(|lineage| {
+            if is_beyond_epoch && lineage.leader_epoch().is_some() {
+                lineage.moved(None);
+            }
+            lineage.found_log_end()
+        });
+        if taken_epoch.is_some() {
+            self.evidence.start_epochs(LeaderEpochs::at(offset, taken_epoch));
         }
     }
 
@@ -350,7 +349,8 @@ impl OwnedPartition {
         if let Some(topic) = original.evidence.stamp().and_then(|stamp| stamp.topic) {
             self.evidence.identify(topic, original.evidence.is_granted());
         }
-        self.log.set_topic_id(original.log.topic_id());
+        let topic_id = original.log.lineage().topic_id();
+        self.log.update_lineage(|lineage| lineage.set_topic_id(topic_id));
 
         if let Some(write) = original.commits.unanswered() {
             self.commits.set_unanswered(self.commits.incarnation.number(), Some(write));
@@ -401,7 +401,7 @@ impl OwnedPartition {
         }
 
         let leader_epoch = self.evidence.reset(old, offset);
-        self.log.set_last_epoch(leader_epoch.unwrap_or(NO_EPOCH));
+        self.log.update_lineage(|lineage| lineage.moved(leader_epoch));
 
         // This comes last, because it allows commits again. They must not find a position of the deleted
         // topic.

@@ -35,7 +35,7 @@ impl NewLeader {
     pub(super) fn truncation_point(&self, claim: &OwnedPartition) -> Result<Option<i64>, String> {
         let end = self.end.clone()?;
 
-        match truncation::check(claim, end.as_ref()) {
+        match truncation::check(claim, Some(self.epoch), end.as_ref()) {
             TruncationCheck::Good => Ok(None),
             TruncationCheck::Truncated { end, .. } => Ok(Some(end)),
             TruncationCheck::Failed(_, why) => Err(why),
