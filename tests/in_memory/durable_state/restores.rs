@@ -272,7 +272,7 @@ fn a_restore_by_name_waits_until_a_broker_confirms_its_changelog_and_shows_that(
         produce(cluster, &["add a"]);
         until_async("the member names the cause", async || {
             let faults = member.status().await.unwrap().faults;
-            faults.iter().any(|fault| fault.cause.contains("no broker has confirmed"))
+            faults.iter().any(|fault| fault.cause.contains("offsets left; broker at"))
         })
         .await;
         assert_eq!(committed(cluster, 0), Some(1));

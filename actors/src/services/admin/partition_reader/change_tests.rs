@@ -44,37 +44,51 @@ async fn a_recreated_topic_is_reported_whatever_the_length_of_its_new_log() {
 
 #[tokio::test(start_paused = true)]
 async fn no_record_of_a_recreated_topic_precedes_the_error() {
-    let brokers = brokers();
-    let mut reader = follow(&brokers, StartAt::Earliest).await;
-    assert_eq!(during(1, &mut reader).await.len(), 5);
+    for generation in [Generation::Latest, Generation::Kafka3_0] {
+        let brokers = brokers();
+        (0..2).for_each(|broker| brokers.set_generation(broker, generation));
+        let mut reader = follow(&brokers, StartAt::Earliest).await;
+        assert_eq!(during(1, &mut reader).await.len(), 5);
 
-    recreate(&brokers, &["new"; 8]);
-    let first = reader.next().await.expect("the reader continues").map(|record| record.offset());
-    assert_eq!(first, Err(PartitionReadError::Recreated { partition: orders(0) }));
+        recreate(&brokers, &["new"; 8]);
+        let first = reader.next().await.expect("the reader continues").map(|record| record.offset());
+        assert_eq!(first, Err(PartitionReadError::Recreated { partition: orders(0) }), "{generation:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_returns_to_the_current_topic_after_a_stale_broker_has_named_the_deleted_one() {
+async fn a_stale_broker_that_names_the_deleted_topic_interrupts_no_read() {
     let brokers = brokers();
     brokers.freeze_metadata(1);
     recreate(&brokers, &["new"; 3]);
-    let mut reader = follow(&brokers, StartAt::Earliest).await;
 
     // Each lookup goes to the next broker, so the reader sees the new id first and the old id second.
-    let mut errors = 0;
-    let reading = async {
-        while let Some(read) = reader.next().await {
-            if let Err(error) = read {
-                errors += 1;
-                reader.seek("orders", 0, error.resume_at().expect("a recreation"));
-            }
-        }
-    };
-    timeout(Duration::from_secs(60), reading).await.expect_err("the reader continues");
-    assert_eq!(errors, 2, "one for each change of the id");
+    let mut reader = follow(&brokers, StartAt::Earliest).await;
+    assert_eq!(during(90, &mut reader).await, ["new@0", "new@1", "new@2"]);
 
     brokers.append(&orders(0), &["later"]);
     assert_eq!(during(5, &mut reader).await, ["later@3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_returns_to_the_current_topic_after_a_stale_leader_has_named_the_deleted_one() {
+    // Before Kafka 3.1, only its metadata shows which topic a leader has.
+    let brokers = brokers();
+    (0..2).for_each(|broker| brokers.set_generation(broker, Generation::Kafka3_0));
+    brokers.freeze_metadata(1);
+    recreate(&brokers, &["new"; 3]);
+
+    let options = PartitionReadOptions { retry_in_background: true, ..Default::default() };
+    let mut reader =
+        admin(&brokers, "broker-0").await.read_partitions([(orders(0), StartAt::Earliest)], options).await;
+    assert_eq!(resume(&mut reader).await, PartitionReadError::Recreated { partition: orders(0) });
+
+    brokers.thaw(1);
+    let first_minute = during(55, &mut reader).await;
+    assert!(first_minute.iter().all(|read| read.contains("an outdated id")), "{first_minute:?}");
+
+    let later = during(20, &mut reader).await;
+    assert!(later.ends_with(&["new@0", "new@1", "new@2"].map(String::from)), "{later:?}");
 }
 
 #[tokio::test(start_paused = true)]

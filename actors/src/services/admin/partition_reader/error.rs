@@ -54,8 +54,8 @@ pub enum PartitionReadError {
         most: i32,
     },
     /// The partition has kept failing for the whole [`patience`](super::PartitionReadOptions::patience). It
-    /// has no leader that responds, the leader returns retriable errors, or the lookup that checks for a
-    /// recreated topic fails.
+    /// has no leader that responds, the leader returns retriable errors, or the brokers disagree about the
+    /// topic's id.
     #[error("{partition} is still unavailable{}: {why}", at_offset(.offset))]
     Unavailable {
         /// The affected partition.

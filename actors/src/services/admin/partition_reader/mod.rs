@@ -5,21 +5,23 @@
 //! Such a member needs threads, and resets its positions instead.
 //!
 //! A *lookup* is a Metadata request for the leaders. It also reports topic ids, so it *verifies* the fetches
-//! before it: an unchanged id shows that the topic was not recreated meanwhile. A read therefore ends only
-//! after a lookup has followed the last fetch of a topic with an id. If that lookup fails or lacks the
-//! topic, it is repeated only for partitions that were fetched by name.
+//! before it: an unchanged id shows that the topic was not recreated meanwhile. A read therefore ends with a
+//! lookup, if it has fetched a topic with an id since the last one. That lookup may fail, because a fetch
+//! returns no record of another topic anyway (`requests`).
+//!
+//! [`kafka_troupe_proto::lineage`] decides whether a log was recreated or truncated, as it does for a member.
 //!
 //! | Module | Job |
 //! |---|---|
 //! | `state` | the state of one partition (no I/O) |
-//! | `lineage` | whether its log was recreated or truncated (no I/O) |
 //! | `retry` | when a failing partition is retried and reported |
+//! | `lookup` | the lookup, and the check of a changed topic id |
 //! | `requests` | the requests to a leader |
 //! | `polling` | schedules requests, one at a time per broker, and applies the responses |
 //! | `walk` | decodes fetched records with the same code as streams |
 
 mod error;
-mod lineage;
+mod lookup;
 mod options;
 mod polling;
 mod requests;
@@ -37,6 +39,7 @@ mod tests;
 mod verification_tests;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -53,6 +56,7 @@ use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient};
 use crate::data::record::{ConsumeError, ReadOptions, Record, why_unreadable};
 pub use error::PartitionReadError;
+use lookup::{IdHistories, IdHistory};
 pub use options::{PartitionReadOptions, ReadUntil, StartAt};
 use requests::Event;
 use state::PartitionState;
@@ -86,14 +90,15 @@ use walk::{Chunk, Walk};
 /// out of range stops the partition with an error, whose [`resume_at`](PartitionReadError::resume_at) is the
 /// offset to [`seek`](Self::seek) to.
 ///
-/// With Kafka 3.1 or later, the reader fetches by topic id while all its topics have ids; brokers with an
-/// `inter.broker.protocol.version` below 2.8 have none. Otherwise it fetches by name, and records of a
-/// recreated topic can precede the error by up to 5 s. Such a read ends only once a broker has confirmed the
-/// topic's id, and its partitions are unavailable until then.
+/// If the topic has an id, no record of a recreated topic precedes the error. Topics have ids from Kafka 2.8,
+/// unless `inter.broker.protocol.version` is lower. Before 3.1 this costs a Metadata request after each fetch
+/// with records, and does not cover Kafka's internal topics. Without an id, a recreation shows only while the
+/// new log is shorter or has a lower leader epoch.
 pub struct PartitionReader {
     options: PartitionReadOptions,
     client: ClusterClient,
     partitions: OrderedMap<TopicPartition, PartitionState>,
+    topic_ids: IdHistories,
     /// Brokers with a request in flight, and the time left until each counts as silent.
     busy_brokers: OrderedMap<i32, Duration>,
     /// A leader lookup is in flight.
@@ -197,8 +202,12 @@ impl PartitionReader {
         let with_state = |(key, start): (TopicPartition, StartAt)| {
             (key.clone(), PartitionState::new(key, start, options.fetch_bytes))
         };
+        let partitions: OrderedMap<_, _> = partitions.into_iter().map(with_state).collect_tree();
+        let topic_ids = partitions.keys().map(|key| (Arc::clone(&key.topic), IdHistory::default()));
+
         let mut reader = Self {
-            partitions: partitions.into_iter().map(with_state).collect_tree(),
+            topic_ids: topic_ids.collect_tree(),
+            partitions,
             decompressor: options.read.decompressor(),
             options,
             client,
@@ -274,9 +283,7 @@ impl PartitionReader {
 
     /// The partitions that cannot be read at present and are being retried, each with the cause.
     pub fn unavailable(&self) -> impl Iterator<Item = (&TopicPartition, &str)> {
-        let is_open =
-            |state: &PartitionState| !state.is_over(self.options.until) || state.is_verification_failing();
-        let open = self.partitions.iter().filter(move |(_, state)| is_open(state));
+        let open = self.partitions.iter().filter(|(_, state)| !state.is_over(self.options.until));
         open.filter_map(|(key, state)| Some((key, state.retry.cause.as_deref()?)))
     }
 

@@ -1,6 +1,5 @@
 //! Schedules the reader's requests and applies their responses.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchedPartition, TopicId
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::EpochPartition;
 use tokio::time::{Instant, timeout};
 
-use super::lineage::Change;
+use super::lookup::{Lookup, look_up};
 use super::requests::{self, BoundsError, EpochEnds, Event, Fetched, Wanted};
 use super::state::{Bounds, Failed, PartitionState};
 use super::{PartitionReadOptions, PartitionReader};
@@ -72,7 +71,7 @@ impl PartitionReader {
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::LookedUp(leaders) => self.on_looked_up(leaders),
+            Event::LookedUp(lookup) => self.on_looked_up(lookup),
             Event::Validated { broker, asked, ends } => self.on_validated(broker, asked, &ends),
             Event::Listed { broker, bounds } => self.on_listed(broker, bounds),
             Event::Fetched { broker, asked, response } => self.on_fetched(broker, asked, response),
@@ -117,8 +116,7 @@ impl PartitionReader {
         self.is_verifying = self.is_unverified;
         self.is_unverified = false;
 
-        let topics = self.partitions.keys().map(|key| Arc::clone(&key.topic)).collect_tree();
-        let lookup = self.client.clone().leaders(topics, BTreeSet::new());
+        let lookup = look_up(self.client.clone(), self.topic_ids.clone());
         self.in_flight.push(Box::pin(async { Event::LookedUp(lookup.await) }));
     }
 
@@ -128,78 +126,50 @@ impl PartitionReader {
             return true;
         }
 
-        let backs_off = |state: &PartitionState| state.needs_verification() && !state.retry.is_due();
-        let awaits_last_verification =
-            self.is_unverified && self.is_over() && !self.partitions.values().any(backs_off);
+        let awaits_last_verification = self.is_unverified && self.is_over();
         let needs_leader = |state: &PartitionState| {
             state.leader.is_none() && !state.is_over(self.options.until) && state.retry.is_due()
         };
         awaits_last_verification || self.partitions.values().any(needs_leader)
     }
 
-    fn on_looked_up(&mut self, lookup: Result<Arc<Leaders>, String>) {
+    fn on_looked_up(&mut self, lookup: Result<Lookup, String>) {
         self.is_looking_up = false;
+        self.is_verifying = false;
         self.looked_up_at = Instant::now();
 
-        if std::mem::take(&mut self.is_verifying) {
-            self.end_verification(&lookup);
-        }
+        for state in self.partitions.values_mut() {
+            let topic = Arc::clone(&state.key.topic);
+            let leaders = match &lookup {
+                Ok(lookup) => lookup.leaders_of(&topic),
+                Err(why) => Err(why.clone()),
+            };
 
-        // A recreated topic is reported even for a partition that has reached its end.
-        if let Ok(leaders) = &lookup {
-            for state in self.partitions.values_mut() {
-                if state.lineage.is_replaced_by(leaders.topic_id(&state.key.topic)) {
-                    self.errors.extend(state.changed(Change::Recreated));
-                }
+            // A recreated topic is reported even for a partition that has reached its end.
+            if let Ok(leaders) = leaders
+                && let Some(id) = leaders.topic_id(&topic)
+            {
+                self.errors.extend(state.identify(id));
             }
-        }
+            if state.is_over(self.options.until) {
+                continue;
+            }
 
-        for state in self.partitions.values_mut().filter(|state| !state.is_over(self.options.until)) {
             let lacks_leader = state.leader.is_none();
-            let outcome = match &lookup {
+            let outcome = match leaders {
                 Ok(leaders) if lacks_leader || has_moved(state, leaders) => {
                     take_leader(state, leaders, &self.options)
                 }
-                Err(why) if lacks_leader => Err(Failed::Retriable(why.clone())),
+                Err(why) if lacks_leader => Err(Failed::Retriable(why)),
                 _ => continue,
             };
             if let Err(failed) = outcome {
                 self.errors.extend(state.fail(failed, &self.options));
             }
         }
-    }
 
-    /// Ends a lookup that verifies earlier fetches. A partition that was fetched by name needs another
-    /// lookup if this one has failed, or has only an error for its topic.
-    ///
-    /// Suppose that offsets 0 to 2 are read, the topic is recreated, and a fetch by name returns 3 and 4 of
-    /// the new one. Without a lookup, the read would end as if it had returned one whole log.
-    fn end_verification(&mut self, lookup: &Result<Arc<Leaders>, String>) {
-        // A fetch that has returned during this lookup needs a later one too.
-        let has_fetched_since = self.is_unverified;
-
-        for state in self.partitions.values_mut().filter(|state| state.needs_verification()) {
-            let failure = match lookup {
-                Ok(leaders) => leaders.refusal(&state.key.topic).map(|error| error.to_string()),
-                Err(cause) => Some(cause.clone()),
-            };
-            state.lineage.needs_verification = has_fetched_since || failure.is_some();
-            self.is_unverified |= state.lineage.needs_verification;
-
-            // Until a partition has reached its end, its fetches decide whether it is available.
-            if !state.is_over(self.options.until) {
-                continue;
-            }
-            match failure {
-                Some(cause) => {
-                    let why = format!(
-                        "all its records were read, but no broker has confirmed that the topic was not \
-                         recreated meanwhile: {cause}"
-                    );
-                    self.errors.extend(state.fail(Failed::Retriable(why), &self.options));
-                }
-                None => state.retry.reset(),
-            }
+        if let Ok(lookup) = lookup {
+            self.topic_ids = lookup.ids;
         }
     }
 
@@ -249,17 +219,9 @@ impl PartitionReader {
                 continue;
             }
 
-            let error = match ends.as_ref().map(|ends| ends.get(&key).copied()) {
+            let error = match ends {
+                Ok(ends) => state.validated(ends.get(&key), &self.options),
                 Err(why) => state.fail(Failed::Retriable(why.clone()), &self.options),
-                Ok(Some(end)) if !end.error.is_ok() => {
-                    let failed = state.refused(end.error, &self.options);
-                    state.fail(failed, &self.options)
-                }
-                Ok(end) => {
-                    let position = state.progress().map_or(0, |progress| progress.position);
-                    let Some(change) = state.lineage.judge(question, end, position) else { continue };
-                    state.changed(change)
-                }
             };
             self.errors.extend(error);
         }
@@ -303,7 +265,7 @@ impl PartitionReader {
         let due = self.reserve_leaders(within, |state| {
             Some(FetchPartition {
                 partition: state.key.partition,
-                leader_epoch: state.lineage.leader_epoch.unwrap_or(NO_EPOCH),
+                leader_epoch: state.leader_epoch.unwrap_or(NO_EPOCH),
                 offset: state.fetch_offset(until)?,
                 max_bytes: state.fetch_bytes,
             })
@@ -317,14 +279,19 @@ impl PartitionReader {
             let first = *fetches % partitions.len();
             partitions.rotate_left(first);
 
-            let id_of = |key: &TopicPartition| self.partitions.get(key)?.lineage.topic_id();
-            let topic_ids = TopicIds::of(partitions.iter().map(|(key, _)| (&key.topic, id_of(key))));
+            let states = partitions.iter().map(|(key, _)| &self.partitions[key]);
+            let lineages = states.clone().map(|state| (Arc::clone(&state.key.topic), state.lineage));
+            let lineages = lineages.collect_tree();
+
+            let id_of = |state: &PartitionState| state.lineage.topic_id().filter(|_| state.leader_has_ids);
+            let topic_ids = TopicIds::of(states.map(|state| (&state.key.topic, id_of(state))));
             self.in_flight.push(Box::pin(requests::fetch(
                 self.client.clone(),
                 leader,
                 self.options.clone(),
                 partitions,
                 topic_ids.map(Arc::new),
+                lineages,
             )));
         }
     }
@@ -333,26 +300,26 @@ impl PartitionReader {
         self.busy_brokers.remove(&broker);
 
         // A partition may have moved to another leader meanwhile.
-        let mut asked_offsets = OrderedMap::new();
+        let mut still_led = OrderedMap::new();
         for (key, wanted) in asked {
             if self.partitions.get(&key).is_some_and(|state| state.leader_id() == Some(broker)) {
-                asked_offsets.insert(key, wanted.offset);
+                still_led.insert(key, wanted);
             }
         }
 
         match response {
-            Ok(Fetched { partitions, is_by_name }) => {
+            Ok(partitions) => {
                 if partitions.iter().any(|(_, partition)| !partition.records.is_empty()) {
                     self.reset_quiet_periods(broker);
                 }
                 for (key, partition) in partitions {
-                    if let Some(from) = asked_offsets.get(&key) {
-                        self.apply_fetched(&key, *from, partition, is_by_name);
+                    if let Some(asked) = still_led.get(&key) {
+                        self.apply_fetched(&key, *asked, partition);
                     }
                 }
             }
             Err(why) => {
-                for key in asked_offsets.keys() {
+                for key in still_led.keys() {
                     if let Some(state) = self.partitions.get_mut(key) {
                         self.errors.extend(state.fail(Failed::Retriable(why.clone()), &self.options));
                     }
@@ -371,33 +338,23 @@ impl PartitionReader {
         }
     }
 
-    /// Applies one partition's part of the response to a fetch at the offset `from`.
-    fn apply_fetched(
-        &mut self,
-        key: &TopicPartition,
-        from: i64,
-        response: FetchedPartition,
-        is_by_name: bool,
-    ) {
+    /// Applies one partition's part of the response to a fetch.
+    fn apply_fetched(&mut self, key: &TopicPartition, asked: FetchPartition, response: FetchedPartition) {
         let Some(state) = self.partitions.get_mut(key) else { return };
         // A seek or an error may have changed the position since the request.
-        if state.fetch_offset(self.options.until) != Some(from) {
+        if state.fetch_offset(self.options.until) != Some(asked.offset) {
             return;
         }
 
-        if matches!(response.error, ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId) {
-            state.lineage.id_refused();
-        }
         if !response.error.is_ok() {
             let failed = state.refused(response.error, &self.options);
             self.errors.extend(state.fail(failed, &self.options));
             return;
         }
 
-        self.is_unverified |= state.lineage.has_id();
-        state.lineage.needs_verification |= is_by_name && state.lineage.has_id();
+        self.is_unverified |= state.lineage.topic_id().is_some();
 
-        match state.fetched(from, response, &self.options) {
+        match state.fetched(asked, response, &self.options) {
             Ok(chunk) => self.chunks.extend(chunk),
             Err(error) => self.errors.push_back(error),
         }
@@ -412,7 +369,7 @@ fn has_moved(state: &PartitionState, leaders: &Leaders) -> bool {
     }
     let Ok(led) = leaders.of(&state.key) else { return false };
 
-    let is_older = led.epoch.is_some_and(|epoch| Some(epoch) < state.lineage.leader_epoch);
+    let is_older = led.epoch.is_some_and(|epoch| Some(epoch) < state.leader_epoch);
     Some(led.broker) != state.leader_id() && !is_older
 }
 
@@ -450,7 +407,12 @@ fn take_leader(
     };
 
     state.leader = Some(leader.clone());
-    state.lineage.leader_epoch = led.epoch;
-    state.lineage.leader_has_ids = leaders.topic_id(&state.key.topic).is_some();
+    state.leader_epoch = led.epoch;
+    state.leader_has_ids = leaders.topic_id(&state.key.topic).is_some();
+
+    // A recreated topic restarts at epoch 0, so an earlier leader must validate the position too.
+    if state.lineage.is_ahead_of(led.epoch) {
+        state.lineage.follow(None);
+    }
     Ok(())
 }

@@ -12,12 +12,15 @@ use kafka_troupe_proto::kafka::fetch::{
 };
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
+use kafka_troupe_proto::lineage::Lineage;
+use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 use tokio::time::Instant;
 
 use super::PartitionReadOptions;
+use super::lookup::Lookup;
 use super::state::{Bounds, BoundsQuery};
 use crate::clients::broker_connection::ConnectionError;
-use crate::clients::brokers::{BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed};
+use crate::clients::brokers::{BrokerAddress, ClusterClient, Connection, LeaderConnection, Listed, Topics};
 use crate::services::admin::kafka_logs::is_compacted_at;
 
 /// The size limit of a whole response (Fetch v3 and later).
@@ -32,7 +35,7 @@ const MIN_EMPTY_INTERVAL: Duration = Duration::from_millis(50);
 /// A completed request.
 pub(super) enum Event {
     /// The result of a leader lookup.
-    LookedUp(Result<Arc<Leaders>, String>),
+    LookedUp(Result<Lookup, String>),
     /// A leader has reported the bounds of its logs.
     Listed { broker: i32, bounds: Vec<(TopicPartition, Result<Bounds, BoundsError>)> },
     /// A leader has answered where the epochs in `asked` end.
@@ -45,11 +48,7 @@ pub(super) enum Event {
 pub(super) type Wanted = (TopicPartition, FetchPartition);
 
 /// The response to a fetch.
-pub(super) struct Fetched {
-    pub(super) partitions: Vec<(TopicPartition, FetchedPartition)>,
-    /// Whether the request had the names of its topics instead of their ids.
-    pub(super) is_by_name: bool,
-}
+pub(super) type Fetched = Vec<(TopicPartition, FetchedPartition)>;
 
 pub(super) type EpochEnds = OrderedMap<TopicPartition, EpochEnd>;
 
@@ -165,13 +164,15 @@ pub(super) async fn validate(
     Event::Validated { broker: leader.id, asked, ends }
 }
 
-/// Fetches from `leader`, which fills its response in the order of `wanted`.
+/// Fetches from `leader`, which fills its response in the order of `wanted`. `lineages` has that of one
+/// partition of each topic.
 pub(super) async fn fetch(
     client: ClusterClient,
     leader: BrokerAddress,
     options: PartitionReadOptions,
     mut wanted: Vec<Wanted>,
     topic_ids: Option<Arc<TopicIds>>,
+    lineages: OrderedMap<Arc<str>, Lineage>,
 ) -> Event {
     let fetched = async {
         let mut connection = client.connect(&leader).await?;
@@ -183,13 +184,18 @@ pub(super) async fn fetch(
         let is_by_name = topic_ids.is_none() || connection.version_of::<FetchByIdRequest<'_>>().is_err();
 
         let sent = Instant::now();
-        let response = connection.fetch_by_id(&fetch_request(&wanted, &options), topic_ids.as_ref()).await?;
+        let mut response =
+            connection.fetch_by_id(&fetch_request(&wanted, &options), topic_ids.as_ref()).await?;
         if response.partitions.iter().all(|(_, partition)| partition.records.is_empty()) {
             tokio::time::sleep_until(sent + MIN_EMPTY_INTERVAL).await;
         }
 
+        if is_by_name {
+            refuse_other_topics(&mut connection, &mut response.partitions, &lineages).await?;
+        }
+
         let outcome = match response.head.error {
-            error if error.is_ok() => Ok(Fetched { partitions: response.partitions, is_by_name }),
+            error if error.is_ok() => Ok(response.partitions),
             error => Err(error.to_string()),
         };
         Ok::<_, ConnectionError>(outcome)
@@ -197,6 +203,40 @@ pub(super) async fn fetch(
 
     let response = fetched.await.unwrap_or_else(|error| Err(error.to_string()));
     Event::Fetched { broker: leader.id, asked: wanted, response }
+}
+
+/// Refuses the records that a fetch by name may have read from a recreated topic, as a leader does in a
+/// fetch by id. Only the leader's own metadata shows which topic it has.
+///
+/// Offsets 0 to 2 are read, the topic is recreated, and a fetch returns 3 and 4 of the new one. The next
+/// lookup would be too late for a caller that stops after five records.
+async fn refuse_other_topics(
+    leader: &mut Connection,
+    fetched: &mut Fetched,
+    lineages: &OrderedMap<Arc<str>, Lineage>,
+) -> Result<(), ConnectionError> {
+    // Before Kafka 3.1, each check of an internal topic would take the metadata of all topics.
+    let needs_check = |(key, partition): &(TopicPartition, FetchedPartition)| {
+        let has_id = lineages.get(&key.topic).is_some_and(|lineage| lineage.topic_id().is_some());
+        has_id && !partition.records.is_empty() && !INTERNAL_TOPICS.contains(&&*key.topic)
+    };
+
+    let mut topics = Topics::new();
+    topics.extend(fetched.iter().filter(|entry| needs_check(entry)).map(|(key, _)| Arc::clone(&key.topic)));
+    if topics.is_empty() {
+        return Ok(());
+    }
+
+    let metadata = leader.metadata(Some(&topics)).await?;
+    for (key, partition) in fetched.iter_mut().filter(|(key, _)| topics.contains(&key.topic)) {
+        partition.error = match metadata.topics.iter().find(|topic| topic.name == key.topic) {
+            None => ErrorCode::UnknownTopicOrPartition,
+            Some(topic) if !topic.error.is_ok() => topic.error,
+            Some(topic) if lineages[&key.topic].is_other_topic(topic.id) => ErrorCode::InconsistentTopicId,
+            Some(_) => continue,
+        };
+    }
+    Ok(())
 }
 
 fn fetch_request(wanted: &[Wanted], options: &PartitionReadOptions) -> FetchRequest {

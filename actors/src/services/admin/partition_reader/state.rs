@@ -6,16 +6,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
-use kafka_troupe_proto::kafka::fetch::FetchedPartition;
-use kafka_troupe_proto::kafka::offset_for_leader_epoch::EpochPartition;
+use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchedPartition};
+use kafka_troupe_proto::kafka::metadata::TopicId;
+use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
 use kafka_troupe_proto::kafka::records::extent;
+use kafka_troupe_proto::lineage::{Lineage, Verdict};
 use tokio::time::Instant;
 
-use super::lineage::{Change, Lineage};
 use super::retry::{Patience, Retry};
 use super::walk::Chunk;
 use super::{PartitionReadError, PartitionReadOptions, ReadUntil, StartAt};
 use crate::clients::brokers::{Acl, BrokerAddress};
+use crate::data::registry::NO_EPOCH;
 
 /// The progress of reading one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,6 +107,10 @@ pub(super) struct PartitionState {
     pub(super) key: Arc<TopicPartition>,
     /// The presumed leader.
     pub(super) leader: Option<BrokerAddress>,
+    /// Its epoch in the metadata.
+    pub(super) leader_epoch: Option<i32>,
+    /// Whether that metadata had an id for the topic. If not, the leader may know none either.
+    pub(super) leader_has_ids: bool,
     pub(super) lineage: Lineage,
     /// The topic was recreated, so the progress refers to the deleted one.
     is_outdated: bool,
@@ -139,6 +145,8 @@ impl PartitionState {
         Self {
             key: Arc::new(key),
             leader: None,
+            leader_epoch: None,
+            leader_has_ids: false,
             place: Place::Begin(start),
             last_progress: None,
             fetch_bytes,
@@ -191,7 +199,7 @@ impl PartitionState {
 
     /// `Some` if a new leader must confirm the position.
     pub(super) fn wants_validation(&self) -> Option<EpochPartition> {
-        self.lineage.question(self.key.partition)
+        self.lineage.question(self.key.partition, self.leader_epoch)
     }
 
     pub(super) fn leader_id(&self) -> Option<i32> {
@@ -223,16 +231,6 @@ impl PartitionState {
         self.stopped || self.end_offset(until).is_some_and(reached)
     }
 
-    /// Whether the read may not end before a lookup has followed the last fetch of this partition.
-    pub(super) fn needs_verification(&self) -> bool {
-        self.lineage.needs_verification && !self.stopped
-    }
-
-    /// Whether the partition has been read, but the lookup that must follow keeps failing.
-    pub(super) fn is_verification_failing(&self) -> bool {
-        self.needs_verification() && self.retry.cause.is_some()
-    }
-
     /// The offset to fetch from, if it is to be fetched.
     pub(super) fn fetch_offset(&self, until: ReadUntil) -> Option<i64> {
         let Place::At(progress) = self.place else { return None };
@@ -257,7 +255,7 @@ impl PartitionState {
         self.quiet_since = None;
         self.quiet_periods = 0;
         self.retry.reset();
-        self.lineage.forget_position();
+        self.lineage.moved(None);
 
         // The bounds of a deleted topic say nothing about the new one, so they are requested again.
         if self.is_outdated {
@@ -277,23 +275,53 @@ impl PartitionState {
         self.stopped = true;
     }
 
-    /// Stops the partition, because its log has changed. Returns the error to report, unless the partition
-    /// was already stopped. A partition without a position is unaffected.
-    pub(super) fn changed(&mut self, change: Change) -> Option<PartitionReadError> {
+    /// Takes the topic's id, which has passed its check. Returns the error to report if it replaces another.
+    pub(super) fn identify(&mut self, id: TopicId) -> Option<PartitionReadError> {
+        let is_recreated = self.lineage.is_other_topic(Some(id));
+        self.lineage.set_topic_id(Some(id));
+
+        if is_recreated { self.recreated() } else { None }
+    }
+
+    /// Applies the leader's answer to [`Self::wants_validation`]. Returns the error to report, if any.
+    pub(super) fn validated(
+        &mut self,
+        answer: Option<&EpochEnd>,
+        options: &PartitionReadOptions,
+    ) -> Option<PartitionReadError> {
         let position = self.progress()?.position;
 
-        self.leader = None;
-        self.is_outdated |= matches!(change, Change::Recreated);
-        if self.stopped {
-            return None;
+        match self.lineage.judge(self.leader_epoch, answer, position) {
+            Verdict::Same => {
+                self.lineage.follow(self.leader_epoch);
+                None
+            }
+            Verdict::CutAt { offset, .. } => {
+                self.changed(PartitionReadError::Truncated { partition: self.partition(), offset, position })
+            }
+            Verdict::Recreated => self.recreated(),
+            Verdict::Unknown(error) => {
+                let failed = self.refused(error, options);
+                self.fail(failed, options)
+            }
         }
-        self.stopped = true;
+    }
 
-        let partition = self.partition();
-        Some(match change {
-            Change::Recreated => PartitionReadError::Recreated { partition },
-            Change::Truncated(offset) => PartitionReadError::Truncated { partition, offset, position },
-        })
+    /// A partition without a position is unaffected by a recreation.
+    fn recreated(&mut self) -> Option<PartitionReadError> {
+        self.progress()?;
+
+        self.is_outdated = true;
+        self.lineage.recreated();
+        self.changed(PartitionReadError::Recreated { partition: self.partition() })
+    }
+
+    /// Stops the partition, because its log has changed. Returns `error`, unless it was already stopped.
+    fn changed(&mut self, error: PartitionReadError) -> Option<PartitionReadError> {
+        self.leader = None;
+
+        let was_stopped = std::mem::replace(&mut self.stopped, true);
+        (!was_stopped).then_some(error)
     }
 
     /// Applies the log bounds, which resolve the start position, or confirm an offset or the end of the log.
@@ -451,12 +479,16 @@ impl PartitionState {
     /// Applies a fetch response, and returns the chunk to decode, if any.
     pub(super) fn fetched(
         &mut self,
-        from: i64,
+        asked: FetchPartition,
         response: FetchedPartition,
         options: &PartitionReadOptions,
     ) -> Result<Option<Chunk>, PartitionReadError> {
         self.retry.reset();
 
+        // A late response confirms the position only under the leader that was asked.
+        self.lineage.follow((asked.leader_epoch != NO_EPOCH).then_some(asked.leader_epoch));
+
+        let from = asked.offset;
         let FetchedPartition { records, aborted, high_watermark, .. } = response;
         let extent = extent(&records);
         if extent.is_oversize() {

@@ -1,4 +1,4 @@
-//! The lookup that follows a read's last fetch fails.
+//! The Metadata request that follows a fetch fails, or lacks the topic.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,12 +47,12 @@ impl Read {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_by_name_that_mixes_two_topics_ends_with_an_error_although_a_lookup_has_failed() {
+async fn a_read_by_name_does_not_mix_two_topics_although_a_lookup_has_failed() {
     let mut read = Read::start(Generation::Kafka3_0).await;
     read.brokers.delete_topic("orders");
     read.brokers.create_topic("orders", 2);
     read.brokers.append(&orders(0), &["new"; 7]);
-    assert_eq!(during(20, &mut read.reader).await, ["b@1", "c@2", "new@3", "new@4"]);
+    assert_eq!(during(20, &mut read.reader).await, ["b@1", "c@2"]);
 
     read.restore_metadata();
     let recreated = PartitionReadError::Recreated { partition: orders(0) };
@@ -64,23 +64,22 @@ async fn a_read_by_name_is_reported_as_unavailable_until_a_lookup_succeeds() {
     let mut read = Read::start(Generation::Kafka3_0).await;
 
     let results = during(70, &mut read.reader).await;
-    assert_eq!(results.len(), 5, "{results:?}");
-    assert!(results[4].starts_with("orders-0 is still unavailable"), "{results:?}");
-    assert!(results[4].contains("all its records were read"), "{results:?}");
+    assert_eq!(results.len(), 3, "{results:?}");
+    assert!(results[2].starts_with("orders-0 is still unavailable at offset 3"), "{results:?}");
     assert!(read.brokers.dials() < 200, "no backoff: {} connections", read.brokers.dials());
 
     let unavailable = Vec::from_iter(read.reader.unavailable().map(|(partition, _)| partition.clone()));
     assert_eq!(unavailable, [orders(0)]);
 
     read.restore_metadata();
-    assert_eq!(next(&mut read.reader).await, None);
+    assert_eq!(rest(&mut read.reader).await, ["d@3", "e@4"]);
     assert_eq!(read.reader.unavailable().count(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_read_by_name_ends_without_a_lookup_once_its_partition_is_left() {
     let mut read = Read::start(Generation::Kafka3_0).await;
-    assert_eq!(during(20, &mut read.reader).await.len(), 4);
+    assert_eq!(during(20, &mut read.reader).await.len(), 2);
 
     read.reader.leave(&orders(0));
     assert_eq!(timeout(Duration::from_secs(10), next(&mut read.reader)).await, Ok(None));
@@ -95,19 +94,18 @@ async fn a_read_by_id_ends_although_a_lookup_has_failed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lookup_that_lacks_the_topic_does_not_end_a_read_by_name() {
+async fn a_leader_whose_metadata_lacks_the_topic_confirms_no_fetch_by_name() {
     let mut read = Read::start(Generation::Kafka3_0).await;
+    read.restore_metadata();
+
+    // The brokers' metadata has the deletion, but not yet the creation.
     read.brokers.delete_topic("orders");
+    (0..2).for_each(|broker| read.brokers.freeze_metadata(broker));
     read.brokers.create_topic("orders", 2);
     read.brokers.append(&orders(0), &["new"; 7]);
-    assert_eq!(during(20, &mut read.reader).await, ["b@1", "c@2", "new@3", "new@4"]);
+    assert_eq!(during(20, &mut read.reader).await, ["b@1", "c@2"]);
 
-    // A broker that has heard of the deletion, but not of the creation, answers like this.
-    read.brokers.delete_topic("orders");
-    read.restore_metadata();
-    assert!(during(20, &mut read.reader).await.is_empty());
-
-    read.brokers.create_topic("orders", 2);
+    (0..2).for_each(|broker| read.brokers.thaw(broker));
     let recreated = PartitionReadError::Recreated { partition: orders(0) };
     assert_eq!(rest(&mut read.reader).await, [recreated.to_string()]);
 }
