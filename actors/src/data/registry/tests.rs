@@ -184,8 +184,8 @@ fn a_renewed_claim_needs_a_new_position_exactly_if_the_one_before_did() {
     let renewed = partition.renewed();
     assert!(renewed.commits.incarnation.is_outdated() && renewed.log.has_appeared());
     assert_eq!(
-        (renewed.positions.acked(), renewed.log.last_epoch()),
-        (10, NO_EPOCH),
+        (renewed.positions.acked(), renewed.log.lineage().last_epoch()),
+        (10, None),
         "the new topic counts from 0"
     );
     renewed.reset(0);

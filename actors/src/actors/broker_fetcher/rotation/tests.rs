@@ -242,7 +242,7 @@ async fn leader_epochs_are_sent_and_those_of_batches_noted() {
     let mut records = batch(0, 1).to_vec();
     records[12..16].copy_from_slice(&4_i32.to_be_bytes());
     bench.answer(&[(0, 0, records.into()), (1, 0, batch(10, 1))]);
-    assert_eq!((bench.claims[0].log.last_epoch(), bench.claims[1].log.last_epoch()), (4, -1));
+    assert_eq!([0, 1].map(|index| bench.claims[index].log.lineage().last_epoch()), [Some(4), None]);
 }
 
 /// Settings with a fetch size of 100 bytes that may grow to `limit`.

@@ -130,16 +130,6 @@ impl LogState {
         self.lineage().leader_epoch().unwrap_or(NO_EPOCH)
     }
 
-    /// Whether the partition is fetched under a known leader epoch that is earlier than `epoch`.
-    pub(crate) fn follows_leader_before(&self, epoch: i32) -> bool {
-        self.lineage().is_behind(Some(epoch))
-    }
-
-    /// The leader epoch of the last fetched batch, which detects truncation, or [`NO_EPOCH`].
-    pub(crate) fn last_epoch(&self) -> i32 {
-        self.lineage().last_epoch().unwrap_or(NO_EPOCH)
-    }
-
     /// The high watermark that a broker last reported, or [`NO_OFFSET`]. The lag counts up to it.
     pub fn high_watermark(&self) -> i64 {
         lock(&self.end).high_watermark()

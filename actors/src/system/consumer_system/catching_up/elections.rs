@@ -8,13 +8,13 @@ use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartitio
 
 use crate::actors::fetcher_manager::truncation::{self, TruncationCheck};
 use crate::clients::brokers::{BrokerAddress, ClusterClient, LeaderConnection};
-use crate::data::registry::{NO_EPOCH, OwnedPartition};
+use crate::data::registry::OwnedPartition;
 
 /// A leader with which a claim has not validated its position yet.
 pub(super) struct NewLeader {
     epoch: i32,
-    /// The epoch of the claim's last fetched record, or [`NO_EPOCH`].
-    last_epoch: i32,
+    /// Asks where the epoch of the claim's last fetched record ends, if that epoch is known.
+    question: Option<EpochPartition>,
     /// Where that epoch ends in the leader's log, if the leader can tell, or why it could not be asked.
     end: Result<Option<EpochEnd>, String>,
 }
@@ -22,13 +22,15 @@ pub(super) struct NewLeader {
 impl NewLeader {
     /// Returns `None` unless the claim follows a leader from before `epoch`.
     pub(super) fn of(claim: &OwnedPartition, epoch: i32) -> Option<Self> {
-        let is_new = claim.log.follows_leader_before(epoch);
-        is_new.then(|| Self { epoch, last_epoch: claim.log.last_epoch(), end: Ok(None) })
+        let lineage = claim.log.lineage();
+        let question = lineage.question(claim.topic_partition.partition, Some(epoch));
+
+        lineage.is_behind(Some(epoch)).then_some(Self { epoch, question, end: Ok(None) })
     }
 
     /// Whether the claim still follows an earlier leader.
     pub(super) fn is_new_to(&self, claim: &OwnedPartition) -> bool {
-        claim.log.follows_leader_before(self.epoch)
+        claim.log.lineage().is_behind(Some(self.epoch))
     }
 
     /// The offset from which the claim has fetched records that this leader lacks, if it has.
@@ -41,15 +43,6 @@ impl NewLeader {
             TruncationCheck::Failed(_, why) => Err(why),
         }
     }
-
-    fn request(&self, key: &TopicPartition) -> (TopicPartition, EpochPartition) {
-        let partition = EpochPartition {
-            partition: key.partition,
-            current_leader_epoch: self.epoch,
-            leader_epoch: self.last_epoch,
-        };
-        (key.clone(), partition)
-    }
 }
 
 /// Asks `broker`, the new leader of these partitions, where their last fetched epochs end.
@@ -58,10 +51,8 @@ pub(super) async fn ask_for_epoch_ends(
     broker: &BrokerAddress,
     partitions: &mut [(TopicPartition, NewLeader)],
 ) {
-    let has_epoch = |leader: &NewLeader| leader.last_epoch != NO_EPOCH;
-
-    let asked = partitions.iter().filter(|(_, leader)| has_epoch(leader));
-    let request: Vec<_> = asked.map(|(key, leader)| leader.request(key)).collect();
+    let questions = partitions.iter().filter_map(|(key, leader)| Some((key.clone(), leader.question?)));
+    let request = Vec::from_iter(questions);
     if request.is_empty() {
         return;
     }
@@ -71,7 +62,7 @@ pub(super) async fn ask_for_epoch_ends(
     };
     let response = client.ask(broker, ask).await;
 
-    for (key, leader) in partitions.iter_mut().filter(|(_, leader)| has_epoch(leader)) {
+    for (key, leader) in partitions.iter_mut().filter(|(_, leader)| leader.question.is_some()) {
         leader.end = match &response {
             Ok(ends) => Ok(ends.get(key).copied()),
             Err(error) => Err(error.to_string()),
