@@ -49,7 +49,7 @@ mod sync {
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{InKafka, Origin, Stamp, Start};
@@ -107,8 +107,8 @@ pub struct OwnedPartition {
     pub epoch: SessionEpoch,
     /// The consumer thread that the partition is assigned to.
     pub thread: ConsumerThreadId,
-    /// When the partition was claimed.
-    pub owned_since: SystemTime,
+    /// When the partition was claimed, in milliseconds since the Unix epoch.
+    pub(crate) owned_since_ms: i64,
     /// The free capacity of the partition's stream.
     pub credit: Arc<Credit>,
     /// What never changes about that stream.
@@ -172,7 +172,7 @@ impl OwnedPartition {
             session: claim.session,
             epoch: claim.epoch,
             thread: claim.thread,
-            owned_since: clock::now(),
+            owned_since_ms: clock::millis(clock::now()),
             credit,
             settings,
             queue: QueueLoad::default(),

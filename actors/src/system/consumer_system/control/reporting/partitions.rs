@@ -50,7 +50,7 @@ fn describe(registry: &TopicRegistry, claim: &OwnedPartition) -> status::OwnedPa
         topic: claim.topic_partition.topic.to_string(),
         partition: claim.topic_partition.partition,
         thread: claim.thread.to_string(),
-        owned_since_ms: millis(claim.owned_since),
+        owned_since_ms: claim.owned_since_ms,
         fetched: claim.positions.fetched(),
         delivered: claim.positions.delivered(),
         acked,
