@@ -199,7 +199,16 @@ mod folders {
         actor: "ConsumerSystem",
     };
 
-    const FOLDERS: [&Folder; 2] = [&STREAM_QUEUE, &CONSUMER_SYSTEM];
+    const OFFSET_COMMITTER: Folder = Folder {
+        root: "crate::actors::offset_committer",
+        order: "
+            error seek_error flush_marks outcome status stored member sink offsets_channel kafka_sink
+            kafka_store memory_store zookeeper_store stores commit_lock commit_span commit_queue transactor
+            refreshing rewriting actor reading resetting seeking",
+        actor: "OffsetCommitter",
+    };
+
+    const FOLDERS: [&Folder; 3] = [&STREAM_QUEUE, &CONSUMER_SYSTEM, &OFFSET_COMMITTER];
 
     /// Consumers send messages to their stream, so they may name its actor as the parameter of these.
     const ADDRESSES: [&str; 3] = ["Address", "WeakAddress", "Slot"];
