@@ -11,7 +11,7 @@ use kafka_troupe_proto::zk::ConsumerThreadId;
 use super::history::MAX_DELETED_TOPICS;
 use super::{Claim, Gate, Joint, OwnedPartition, PausedBy, Position, TopicRegistry};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
-use crate::data::registry::{Credit, NO_EPOCH};
+use crate::data::registry::Credit;
 
 const SESSION: SessionEpoch = SessionEpoch(1);
 
