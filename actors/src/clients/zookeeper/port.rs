@@ -198,6 +198,7 @@ impl ConnectSpec {
 
 /// Why no session was opened.
 #[derive(Clone, Debug, thiserror::Error)]
+#[doc(hidden)]
 pub enum ConnectError {
     /// No server was available, so the same settings may work later.
     #[error(transparent)]
@@ -207,6 +208,7 @@ pub enum ConnectError {
     Other(#[from] ZkError),
 }
 
+#[doc(hidden)]
 impl From<ConnectError> for ZkError {
     fn from((ConnectError::Outage(error) | ConnectError::Other(error)): ConnectError) -> Self {
         error
