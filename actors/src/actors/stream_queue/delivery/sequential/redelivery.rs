@@ -159,9 +159,10 @@ impl Driver {
         }
     }
 
-    /// Whether this driver's call has ended the handler. [`StreamHandling::other_causes`] explains `is_only_call`.
+    /// Whether this driver's call has ended the handler. [`StreamHandling::other_causes`] explains
+    /// `is_only_call`.
     ///
-    /// [`StreamHandling::other_causes`]: crate::actors::stream_queue::Handling::other_causes
+    /// [`StreamHandling::other_causes`]: crate::actors::stream_queue::StreamHandling::other_causes
     pub(super) fn blame(&self, end: EndSeen, is_only_call: bool) -> Blame {
         let view = match &self.state {
             DriverState::Handling(later) => later.view(),
