@@ -17,11 +17,17 @@ mod id_check;
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::metadata::TopicId;
 use crate::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
 use crate::kafka::wire::known;
 pub use id_check::{IdCheck, Opinion};
+
+/// How long every lookup must report a lower leader epoch before it is accepted. Lookups rotate among the
+/// brokers, so one stale broker cannot make the topic look recreated.
+pub const LOWER_EPOCH_GRACE: Duration = Duration::from_secs(5);
 
 /// What has become of the log that a position belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

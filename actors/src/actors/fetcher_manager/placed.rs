@@ -1,18 +1,14 @@
 //! The fetch state of one partition, and the reasons to check its position.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use kafka_troupe_proto::lineage::LOWER_EPOCH_GRACE;
 use tokio::time::Instant;
 
 use super::Assigned;
 use super::placements::LookupWork;
 use crate::clients::brokers::Led;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
-
-/// How long every lookup must report a lower leader epoch before it is accepted. Lookups rotate among the
-/// brokers, so one stale broker cannot make the topic look recreated.
-pub(super) const LOWER_EPOCH_GRACE: Duration = Duration::from_secs(5);
 
 /// The fetch state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

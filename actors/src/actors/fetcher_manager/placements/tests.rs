@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use actix::Actor;
+use kafka_troupe_proto::lineage::LOWER_EPOCH_GRACE;
 
-use super::super::placed::LOWER_EPOCH_GRACE;
 use super::*;
 use crate::actors::broker_fetcher::test_claims::{Sink, assigned, claim};
 use crate::data::registry::Credit;

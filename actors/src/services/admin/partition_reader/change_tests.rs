@@ -1,5 +1,6 @@
 //! Logs that are recreated, truncated or compacted, or that have transactions.
 
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::records::NewRecord;
 use tokio::time::timeout;
 
@@ -68,6 +69,44 @@ async fn a_stale_broker_that_names_the_deleted_topic_interrupts_no_read() {
 
     brokers.append(&orders(0), &["later"]);
     assert_eq!(during(5, &mut reader).await, ["later@3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_of_an_earlier_epoch_does_not_make_the_topic_look_recreated() {
+    let brokers = brokers();
+    brokers.set_leader_epoch(&orders(0), 1);
+    brokers.isolate(0);
+    brokers.set_leader(&orders(0), Some(1));
+    brokers.set_leader_epoch(&orders(0), 2);
+
+    let admin = admin(&brokers, "broker-1").await;
+    let mut reader = admin.read_partitions([(orders(0), StartAt::Offset(5))], Default::default()).await;
+    during(40, &mut reader).await;
+
+    // Each refusal causes a lookup, and every other lookup reaches the deposed leader.
+    for offset in 5..9 {
+        brokers.append(&orders(0), &["new"]);
+        assert_eq!(during(10, &mut reader).await, [format!("new@{offset}")]);
+
+        brokers.refuse_fetches(&orders(0), ErrorCode::NotLeaderOrFollower, 1);
+        assert_eq!(during(10, &mut reader).await, [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_topic_ids_an_earlier_epoch_on_every_broker_shows_a_recreated_topic() {
+    let brokers = brokers();
+    brokers.hide_topic_ids(true);
+    brokers.set_leader_epoch(&orders(0), 2);
+    brokers.append(&orders(0), &["f"]);
+    let mut reader = follow(&brokers, StartAt::Earliest).await;
+    assert_eq!(during(1, &mut reader).await.len(), 6);
+
+    recreate(&brokers, &[]);
+    brokers.set_leader_epoch(&orders(0), 0);
+    brokers.append(&orders(0), &["new"; 8]);
+    assert_eq!(resume(&mut reader).await, PartitionReadError::Recreated { partition: orders(0) });
+    assert_eq!(during(20, &mut reader).await.len(), 8);
 }
 
 #[tokio::test(start_paused = true)]

@@ -405,14 +405,10 @@ fn take_leader(
         Ok(found) => found,
         Err(why) => return Err(leaderless(state, leaders, why, options)),
     };
+    state.check_epoch(led.epoch)?;
 
     state.leader = Some(leader.clone());
     state.leader_epoch = led.epoch;
     state.leader_has_ids = leaders.topic_id(&state.key.topic).is_some();
-
-    // A recreated topic restarts at epoch 0, so an earlier leader must validate the position too.
-    if state.lineage.is_ahead_of(led.epoch) {
-        state.lineage.follow(None);
-    }
     Ok(())
 }

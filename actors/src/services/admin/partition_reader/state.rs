@@ -10,7 +10,7 @@ use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchedPartition};
 use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
 use kafka_troupe_proto::kafka::records::extent;
-use kafka_troupe_proto::lineage::{Lineage, Verdict};
+use kafka_troupe_proto::lineage::{LOWER_EPOCH_GRACE, Lineage, Verdict};
 use tokio::time::Instant;
 
 use super::retry::{Patience, Retry};
@@ -138,6 +138,8 @@ pub(super) struct PartitionState {
     reported_transaction: Option<i64>,
     /// How many consecutive metadata responses lacked the partition.
     omissions: u32,
+    /// Since when every lookup has named a leader of an earlier epoch than the position's.
+    lower_epoch_since: Option<Instant>,
 }
 
 impl PartitionState {
@@ -161,6 +163,7 @@ impl PartitionState {
             short_logs: 0,
             quiet_since: None,
             omissions: 0,
+            lower_epoch_since: None,
         }
     }
 
@@ -281,6 +284,22 @@ impl PartitionState {
         self.lineage.set_topic_id(Some(id));
 
         if is_recreated { self.recreated() } else { None }
+    }
+
+    /// Checks the `epoch` of the leader that a lookup names. One below the position's comes from a stale
+    /// broker, or from a recreated topic, which restarts at epoch 0. It counts after [`LOWER_EPOCH_GRACE`],
+    /// and that leader must then validate the position.
+    pub(super) fn check_epoch(&mut self, epoch: Option<i32>) -> Result<(), Failed> {
+        let since = self.lower_epoch_since.take().unwrap_or_else(Instant::now);
+        if !self.lineage.is_ahead_of(epoch) {
+            return Ok(());
+        }
+        if since.elapsed() < LOWER_EPOCH_GRACE {
+            return Err(Failed::LowerEpoch { since });
+        }
+
+        self.lineage.follow(None);
+        Ok(())
     }
 
     /// Applies the leader's answer to [`Self::wants_validation`]. Returns the error to report, if any.
@@ -450,10 +469,16 @@ impl PartitionState {
         options: &PartitionReadOptions,
     ) -> Option<PartitionReadError> {
         self.leader = None;
+        self.lower_epoch_since = None;
 
         match failed {
             Failed::Permanent(error) => Some(error),
             Failed::Unconfirmed => {
+                self.retry.delay(options.backoff);
+                None
+            }
+            Failed::LowerEpoch { since } => {
+                self.lower_epoch_since = Some(since);
                 self.retry.delay(options.backoff);
                 None
             }
@@ -558,4 +583,6 @@ pub(super) enum Failed {
     /// The answer may come from a broker with stale metadata: look up the leader again before reporting
     /// anything.
     Unconfirmed,
+    /// Like `Unconfirmed`: each lookup `since` then has named a leader of an earlier epoch.
+    LowerEpoch { since: Instant },
 }
