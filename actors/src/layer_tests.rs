@@ -13,7 +13,8 @@ const ORDER: &str = "
     clients::routes clients::tls clients::http clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     clients::schema_registry
     services::topic_metadata services::writer services::dead_letters services::rebalance_listener services::admin
-    services::state services::joins services::schema_registry services::avro services::protobuf services::json_schema
+    services::log_ends services::state services::joins
+    services::schema_registry services::avro services::protobuf services::json_schema
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator actors::share
     system::stream_runtime system::threads system::application system::shared_actor system::subscription
@@ -143,13 +144,28 @@ fn only_a_recovery_a_committed_seek_and_a_start_offset_replace_a_claim() {
     assert_eq!(renewals(""), 3);
 }
 
+/// A seek asks its admin client for the offset of its target, which may be a time.
+#[test]
+fn a_member_lists_the_ends_of_its_logs_only_through_one_service() {
+    let member = code(Path::new("src/system/consumer_system"));
+    for name in ["LeaderConnection", ".log_offsets(", ".log_positions("] {
+        assert!(!member.contains(name), "consumer_system uses {name}, and not services::log_ends");
+    }
+
+    let lookups = code(Path::new("src/services/log_ends")).matches("client.leaders(").count();
+    assert_eq!(lookups, 1, "only find_leaders may look up leaders");
+}
+
 #[test]
 fn each_part_of_a_partition_is_used_only_by_the_actors_that_need_it() {
     assert_eq!(
         users_of(".commits."),
         "registry rebalance_listener offset_committer fetcher_manager consumer_system"
     );
-    assert_eq!(users_of(".log."), "registry broker_fetcher fetcher_manager stream_queue consumer_system");
+    assert_eq!(
+        users_of(".log."),
+        "registry log_ends broker_fetcher fetcher_manager stream_queue consumer_system"
+    );
     assert_eq!(
         users_of(".problems."),
         "registry record broker_fetcher fetcher_manager stream_queue consumer_system"
@@ -414,7 +430,7 @@ mod folders {
         assert!(in_reader("use super::super::StreamQueue; impl StreamQueue {}").uses_actor("StreamQueue"));
 
         let code = "use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts, Status};";
-        let in_monitor = SourceFile::new(&format!("{}::monitor::lag", CONSUMER_SYSTEM.root), code);
+        let in_monitor = SourceFile::new(&format!("{}::monitor::stalls", CONSUMER_SYSTEM.root), code);
         assert_eq!(
             CONSUMER_SYSTEM.upward_paths(&in_monitor),
             ["crate::system::consumer_system::ConsumerHandle"]

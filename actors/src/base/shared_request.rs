@@ -1,9 +1,13 @@
 //! A request that many tasks need at about the same time, and that only one of them sends.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::OrderedMap;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
+
+use super::sync::lock;
 
 /// Has at most one request in flight, and gives its response to all who can use it.
 pub(crate) struct SharedRequest<T> {
@@ -19,7 +23,6 @@ struct Response<T> {
 }
 
 impl<T: Clone> SharedRequest<T> {
-    #[cfg_attr(not(feature = "state"), allow(dead_code, reason = "only durable state shares requests"))]
     pub(crate) fn new(spacing: Duration) -> Self {
         Self { spacing, last: Mutex::default() }
     }
@@ -42,5 +45,22 @@ impl<T: Clone> SharedRequest<T> {
         let value = request.await;
         *last = Some(Response { began, value: value.clone() });
         value
+    }
+}
+
+/// A [`SharedRequest`] for each key.
+pub(crate) struct SharedRequests<K, T> {
+    spacing: Duration,
+    by_key: std::sync::Mutex<OrderedMap<K, Arc<SharedRequest<T>>>>,
+}
+
+impl<K: Ord, T: Clone> SharedRequests<K, T> {
+    pub(crate) fn new(spacing: Duration) -> Self {
+        Self { spacing, by_key: std::sync::Mutex::default() }
+    }
+
+    pub(crate) fn of(&self, key: K) -> Arc<SharedRequest<T>> {
+        let new_request = || Arc::new(SharedRequest::new(self.spacing));
+        Arc::clone(lock(&self.by_key).entry(key).or_insert_with(new_request))
     }
 }

@@ -1,5 +1,5 @@
 //! Services for the actors and the tools: metadata, producing, dead letters, listener calls, administration,
-//! durable state, joins and schemas.
+//! the ends of logs, durable state, joins and schemas.
 
 pub mod admin;
 #[cfg(feature = "avro")]
@@ -8,6 +8,7 @@ pub(crate) mod dead_letters;
 pub(crate) mod joins;
 #[cfg(feature = "registry")]
 pub(crate) mod json_schema;
+pub(crate) mod log_ends;
 #[cfg(feature = "protobuf")]
 pub(crate) mod protobuf;
 pub mod rebalance_listener;

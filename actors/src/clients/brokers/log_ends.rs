@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::config::IsolationLevel;
+use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::list_offsets::{
     EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsTopic, ListedOffset,
 };
@@ -14,7 +16,8 @@ use kafka_troupe_proto::kafka::offset_for_leader_epoch::{
 };
 use tokio::time::timeout;
 
-use super::Connection;
+use super::each_leader::NoAnswer;
+use super::{Acl, Connection};
 use crate::clients::broker_connection::ConnectionError;
 
 /// The timeout for log start offsets that are needed only for reporting.
@@ -22,6 +25,9 @@ const REPORTING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The ListOffsets version that searches by segment modification time instead of record timestamp.
 const SEGMENT_TIMES: i16 = 0;
+
+pub(crate) const NO_SEARCH_BY_TIME: &str = "a search by time needs Kafka 0.10.1 and a message.format.version \
+                                            of 0.10.0 or later; use an offset instead";
 
 /// The results of a ListOffsets request.
 pub(crate) type Listed = OrderedMap<TopicPartition, ListedOffset>;
@@ -33,13 +39,6 @@ pub(crate) struct Ends {
     /// The log start offsets of partitions for which another offset was requested; used to count skipped
     /// offsets.
     pub(crate) begins: Listed,
-}
-
-/// Whether the end of a log is its high watermark or its last stable offset.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Isolation {
-    ReadUncommitted,
-    ReadCommitted,
 }
 
 /// A connection to a leader for offset queries.
@@ -127,7 +126,7 @@ impl LeaderConnection {
         wanted: Vec<(TopicPartition, i64)>,
     ) -> Result<Listed, ConnectionError> {
         let isolation =
-            if self.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+            if self.read_committed { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };
         self.list_as(wanted, isolation).await
     }
 
@@ -136,13 +135,13 @@ impl LeaderConnection {
         &mut self,
         wanted: Vec<(TopicPartition, i64)>,
     ) -> Result<Listed, ConnectionError> {
-        self.list_as(wanted, Isolation::ReadUncommitted).await
+        self.list_as(wanted, IsolationLevel::ReadUncommitted).await
     }
 
     async fn list_as(
         &mut self,
         wanted: Vec<(TopicPartition, i64)>,
-        isolation: Isolation,
+        isolation: IsolationLevel,
     ) -> Result<Listed, ConnectionError> {
         if wanted.is_empty() {
             return Ok(Listed::new());
@@ -153,12 +152,28 @@ impl LeaderConnection {
             topics.entry(key.topic).or_default().push((key.partition, time));
         }
         let topics = topics.into_iter().map(|(topic, partitions)| ListOffsetsTopic { topic, partitions });
-        let read_committed = isolation == Isolation::ReadCommitted;
+        let read_committed = isolation == IsolationLevel::ReadCommitted;
         let request = ListOffsetsRequest { read_committed, topics: topics.collect() };
 
         let response = self.connection.call(&request).await?;
         let topics = response.topics.into_iter().map(|topic| (topic.topic, topic.partitions));
         Ok(by_partition(topics, |listed| listed.partition))
+    }
+}
+
+/// Takes one partition's offset from its leader's response. It is `None` if a search has found nothing.
+pub(crate) fn offset_in(response: &Listed, key: &TopicPartition) -> Result<Option<i64>, NoAnswer> {
+    let Some(listed) = response.get(key) else {
+        return Err(NoAnswer::retriable("the partition is missing from the response"));
+    };
+
+    match listed.error.ok() {
+        Ok(()) => Ok(listed.offset),
+        Err(ErrorCode::UnsupportedForMessageFormat) => Err(NoAnswer::permanent(NO_SEARCH_BY_TIME)),
+        Err(error) => Err(NoAnswer {
+            why: Acl::Describe.explain(error, &key.topic),
+            is_retriable: error.disposition() != Disposition::Fatal,
+        }),
     }
 }
 

@@ -25,6 +25,7 @@
 //! | `client` | Chooses the broker and the connection for a request |
 //! | `pool` | Keeps idle connections, and lends them |
 //! | `lookups`, `leaders` | Request metadata and coordinators, and index the leaders of a response |
+//! | `each_leader` | Divides a question about several partitions among their leaders |
 //! | `log_ends` | Asks a leader for offsets |
 //! | `id_disputes` | Asks all brokers about a topic id that may be stale |
 //! | `topic_settings` | Asks whether a topic is compacted, or deletes its records early |
@@ -35,6 +36,7 @@
 mod acl;
 mod client;
 mod cluster;
+pub(crate) mod each_leader;
 mod id_disputes;
 mod leaders;
 pub(crate) mod log_ends;

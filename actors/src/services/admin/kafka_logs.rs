@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsResponse;
-use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use kafka_troupe_proto::{Compression, TopicPartition};
 use tokio::time::{Instant, timeout_at};
@@ -14,17 +13,21 @@ use tokio::time::{Instant, timeout_at};
 use super::{AdminError, KafkaAdmin};
 use crate::base::actor_meter::ActorMeter;
 use crate::base::supervise::Slot;
-use crate::base::tasks;
+use crate::base::tasks::{self, Erase as _, Erased};
 use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::each_leader::{NoAnswer, ask_each_leader};
+use crate::clients::brokers::log_ends::{NO_SEARCH_BY_TIME, offset_in};
 use crate::clients::brokers::topic_settings::{CLEANUP_POLICY, reports_compaction, settings_request};
-use crate::clients::brokers::{Acl, BrokerAddress, Connection, LeaderConnection, Leaders, Listed};
+use crate::clients::brokers::{
+    BrokerAddress, ClusterClient, Connection, LeaderConnection, Leaders, Listed, Topics,
+};
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
 
-const NO_SEARCH_BY_TIME: &str = "a search by time needs Kafka 0.10.1 and a message.format.version of 0.10.0 \
-                                 or later; use an offset instead";
+/// A way to look up leaders, with the parameters of [`ClusterClient::leaders`].
+type FindLeaders = fn(ClusterClient, Topics, BTreeSet<i32>) -> Erased<'static, Result<Arc<Leaders>, String>>;
 
 /// The kind of lookup, with its timestamp.
 #[derive(Clone, Copy)]
@@ -37,26 +40,6 @@ enum Question {
     ExactPosition(i64),
 }
 
-/// Why one attempt has found no offset for a partition.
-#[derive(Clone)]
-struct Failure {
-    why: String,
-    is_retriable: bool,
-}
-
-impl Failure {
-    fn retriable(why: impl Into<String>) -> Self {
-        Self { why: why.into(), is_retriable: true }
-    }
-
-    fn permanent(why: impl Into<String>) -> Self {
-        Self { why: why.into(), is_retriable: false }
-    }
-}
-
-/// The result of one attempt for one partition.
-type Outcome = Result<Option<i64>, Failure>;
-
 impl KafkaAdmin {
     /// Looks up each partition's offset for `at`, which is a timestamp in milliseconds since the Unix epoch
     /// or one of [`LATEST`] and [`EARLIEST`].
@@ -66,6 +49,11 @@ impl KafkaAdmin {
     /// was not modified after that time, or `None` if all segments were.
     pub async fn log_offsets(&self, keys: &[TopicPartition], at: i64) -> LogOffsets {
         self.ask_leaders(keys, Question::Listed(at)).await
+    }
+
+    /// Looks up the ends of logs, at the leaders that `find_leaders` names.
+    pub(crate) async fn log_ends(&self, keys: &[TopicPartition], find_leaders: FindLeaders) -> LogOffsets {
+        self.ask_leaders_until_timeout(keys, Question::Listed(LATEST), find_leaders).await
     }
 
     /// Looks up where a consumer must start to read every record from time `at` on. Where
@@ -151,16 +139,23 @@ impl KafkaAdmin {
     }
 
     async fn ask_leaders(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {
-        tasks::with_runtime(self.ask_leaders_until_timeout(keys, question)).await
+        let find_leaders: FindLeaders = |client, topics, suspects| client.leaders(topics, suspects).erased();
+        tasks::with_runtime(self.ask_leaders_until_timeout(keys, question, find_leaders)).await
     }
 
-    async fn ask_leaders_until_timeout(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {
+    async fn ask_leaders_until_timeout(
+        &self,
+        keys: &[TopicPartition],
+        question: Question,
+        find_leaders: FindLeaders,
+    ) -> LogOffsets {
         let deadline = Instant::now() + self.limit;
         let mut offsets = LogOffsets::new();
         let mut to_ask = keys.to_vec();
 
         loop {
-            for (key, outcome) in self.ask_round(std::mem::take(&mut to_ask), question, deadline).await {
+            let round = self.ask_round(std::mem::take(&mut to_ask), question, find_leaders, deadline);
+            for (key, outcome) in round.await {
                 if outcome.as_ref().is_err_and(|failure| failure.is_retriable) {
                     to_ask.push(key.clone());
                 }
@@ -181,38 +176,26 @@ impl KafkaAdmin {
         &self,
         keys: Vec<TopicPartition>,
         question: Question,
+        find_leaders: FindLeaders,
         deadline: Instant,
-    ) -> Vec<(TopicPartition, Outcome)> {
+    ) -> Vec<(TopicPartition, Result<Option<i64>, NoAnswer>)> {
         let topics = keys.iter().map(|key| Arc::clone(&key.topic)).collect_tree();
-        let lookup = timeout_at(deadline, self.client.clone().leaders(topics, BTreeSet::new())).await;
+        let lookup = timeout_at(deadline, find_leaders(self.client.clone(), topics, BTreeSet::new())).await;
         let leaders = match lookup.unwrap_or_else(|_| Err("the brokers are not responding".to_owned())) {
             Ok(leaders) => leaders,
-            Err(why) => return keys.into_iter().map(|key| (key, Err(Failure::retriable(&why)))).collect(),
+            Err(why) => return keys.into_iter().map(|key| (key, Err(NoAnswer::retriable(&why)))).collect(),
         };
 
-        let mut outcomes = Vec::new();
-        let mut by_leader = OrderedMap::new();
-        for key in keys {
-            match leader_of(&leaders, &key) {
-                Ok(broker) => {
-                    let (_, led_keys) = by_leader.entry(broker.id).or_insert((broker, Vec::new()));
-                    led_keys.push(key);
-                }
-                Err(failure) => outcomes.push((key, Err(failure))),
-            }
-        }
-
-        let queries = by_leader.into_values().map(async |(broker, keys)| {
+        let ask = async |broker: &BrokerAddress, keys: Vec<TopicPartition>| {
             let requests = |connection| self.ask_leader(connection, &keys, question);
-            let listed = match timeout_at(deadline, self.client.ask(broker, requests)).await {
-                Ok(Ok(answer)) => answer,
-                Ok(Err(connection_error)) => Err(Failure::retriable(connection_error.to_string())),
-                Err(_timed_out) => Err(Failure::retriable(format!("broker {} is not responding", broker.id))),
-            };
-            keys.iter().map(|key| (key.clone(), outcome_of(&listed, key))).collect::<Vec<_>>()
-        });
-        outcomes.extend(tasks::join_all(queries).await.into_iter().flatten());
-        outcomes
+            match timeout_at(deadline, self.client.ask(broker, requests)).await {
+                Ok(answer) => answer?,
+                Err(_timed_out) => {
+                    Err(NoAnswer::retriable(format!("broker {} is not responding", broker.id)))
+                }
+            }
+        };
+        ask_each_leader(&leaders, keys, ask, offset_in).await
     }
 
     /// Sends the requests for `question` to one leader. The inner error means that the leader cannot answer
@@ -222,14 +205,14 @@ impl KafkaAdmin {
         connection: Connection,
         keys: &[TopicPartition],
         question: Question,
-    ) -> Result<Result<Listed, Failure>, ConnectionError> {
+    ) -> Result<Result<Listed, NoAnswer>, ConnectionError> {
         let mut leader = LeaderConnection { connection, read_committed: self.is_read_committed() };
         let keys_at = |time| keys.iter().map(|key| (key.clone(), time)).collect::<Vec<_>>();
 
         let listed = match question {
             Question::Listed(time) => leader.list(keys_at(time)).await?,
             Question::ExactPosition(_) if leader.knows_only_segment_times()? => {
-                return Ok(Err(Failure::permanent(NO_SEARCH_BY_TIME)));
+                return Ok(Err(NoAnswer::permanent(NO_SEARCH_BY_TIME)));
             }
             Question::Position(time) | Question::ExactPosition(time) => {
                 leader.list_ends(&keys_at(time)).await?.asked
@@ -243,38 +226,4 @@ impl KafkaAdmin {
 pub(super) async fn is_compacted_at(connection: &mut Connection, topic: &str) -> bool {
     let response = connection.call(&settings_request(topic, &[CLEANUP_POLICY])).await;
     response.is_ok_and(|response| reports_compaction(&response))
-}
-
-/// Finds a partition's leader. A missing topic or partition and a fatal error are permanent failures.
-fn leader_of<'a>(leaders: &'a Leaders, key: &TopicPartition) -> Result<&'a BrokerAddress, Failure> {
-    // The pair is the topic's error in the metadata, and its number of partitions.
-    match (leaders.refusal(&key.topic), leaders.partitions_of(&key.topic)) {
-        (None, 0) | (Some(ErrorCode::UnknownTopicOrPartition), _) => {
-            Err(Failure::permanent("there is no such topic"))
-        }
-        (Some(error), _) if error.disposition() == Disposition::Fatal => {
-            Err(Failure::permanent(Acl::Describe.explain(error, &key.topic)))
-        }
-        (None, count) if !leaders.includes(key) => {
-            Err(Failure::permanent(format!("there is no such partition: the topic has {count}")))
-        }
-        _ => leaders.broker_of(key).map(|(_, broker)| broker).map_err(Failure::retriable),
-    }
-}
-
-/// Takes one partition's result from its leader's response.
-fn outcome_of(response: &Result<Listed, Failure>, key: &TopicPartition) -> Outcome {
-    let partitions = response.as_ref().map_err(Failure::clone)?;
-    let Some(listed) = partitions.get(key) else {
-        return Err(Failure::retriable("the partition is missing from the response"));
-    };
-
-    match listed.error.ok() {
-        Ok(()) => Ok(listed.offset),
-        Err(ErrorCode::UnsupportedForMessageFormat) => Err(Failure::permanent(NO_SEARCH_BY_TIME)),
-        Err(error) => Err(Failure {
-            why: Acl::Describe.explain(error, &key.topic),
-            is_retriable: error.disposition() != Disposition::Fatal,
-        }),
-    }
 }

@@ -24,6 +24,7 @@ use crate::clients::brokers::{BrokerAddress, ClusterClient, Topics};
 use crate::data::record::ReadOptions;
 use crate::data::registry::AwaitedSource;
 use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
+use crate::services::log_ends::{LogEnds, Requests};
 
 /// The least time between two checks.
 pub(crate) const CHECK_SPACING: Duration = Duration::from_millis(250);
@@ -33,7 +34,7 @@ const PROBE_AFTER: Duration = Duration::from_secs(5);
 const PROBE_BYTES: i32 = 16 << 10;
 
 /// Some offsets of each of some partitions.
-pub(crate) type Offsets = BTreeMap<TopicPartition, Range<i64>>;
+pub(super) type Offsets = BTreeMap<TopicPartition, Range<i64>>;
 
 /// The wait of one fed topic's partitions for its sources. Clones share it.
 #[derive(Clone)]
@@ -70,16 +71,14 @@ impl SourceWait {
         Self(Arc::new(Shared { check: SharedRequest::new(CHECK_SPACING), checker: Mutex::new(checker) }))
     }
 
-    /// Returns a check that has begun at `asked_at` or later. `list` asks for the start and the end of each
-    /// log of some topics.
+    /// Returns a check that has begun at `asked_at` or later.
     pub(crate) async fn check(
         &self,
         asked_at: Instant,
         config: &ConsumerConfig,
-        client: &ClusterClient,
-        list: impl AsyncFnOnce(Topics) -> Result<Offsets, String>,
+        log_ends: &LogEnds,
     ) -> Check {
-        let check = async { self.0.checker.lock().await.check(config, client, list).await };
+        let check = async { self.0.checker.lock().await.check(config, log_ends).await };
         self.0.check.response(asked_at, check).await
     }
 }
@@ -108,16 +107,12 @@ struct Stall {
 }
 
 impl Checker {
-    async fn check(
-        &mut self,
-        config: &ConsumerConfig,
-        client: &ClusterClient,
-        list: impl AsyncFnOnce(Topics) -> Result<Offsets, String>,
-    ) -> Check {
+    async fn check(&mut self, config: &ConsumerConfig, log_ends: &LogEnds) -> Check {
+        let client = log_ends.client();
         let admin = KafkaAdmin::with(client.clone()).of_groups_in_kafka().asking_once();
         self.take_gaps();
 
-        let awaited = match self.observe(config, &admin, list).await {
+        let awaited = match self.observe(config, &admin, log_ends).await {
             Ok(observation) => {
                 self.failing_since = None;
                 self.forwarding.observe(&observation);
@@ -141,7 +136,7 @@ impl Checker {
         &mut self,
         config: &ConsumerConfig,
         admin: &KafkaAdmin,
-        list: impl AsyncFnOnce(Topics) -> Result<Offsets, String>,
+        log_ends: &LogEnds,
     ) -> Result<Observation, String> {
         let group = &config.group_id;
         let coordinator = match self.coordinator.take() {
@@ -154,8 +149,26 @@ impl Checker {
         self.coordinator = Some(coordinator);
 
         let listed_at = Instant::now();
-        let logs = list(self.sources.clone()).await?;
+        let logs = self.list_sources(log_ends).await?;
         Ok(Observation { committed, logs, listed_at })
+    }
+
+    /// Fails unless the start and the end of every log are known.
+    async fn list_sources(&self, log_ends: &LogEnds) -> Result<Offsets, String> {
+        let logs = log_ends.logs_of(self.sources.clone(), Requests::Own).await?;
+
+        // A hidden source may have records, so `troupe.allow.missing.topics` does not apply.
+        if let Some(missing) = self.sources.iter().find(|topic| logs.partitions_of(topic).is_empty()) {
+            return Err(format!("topic {missing} does not exist, or an ACL hides it"));
+        }
+        let keys = self.sources.iter().flat_map(|topic| logs.partitions_of(topic)).collect();
+
+        let mut offsets = Offsets::new();
+        for (key, bounds) in logs.bounds(keys).await {
+            let bounds = bounds.map_err(|why| format!("the end of {key} is unknown: {why}"))?;
+            offsets.insert(key, bounds);
+        }
+        Ok(offsets)
     }
 
     /// The unfinished partition that has stood still for the longest time.

@@ -1,14 +1,12 @@
 //! Finds out whether the group's former name still owns a partition, and so may still write to its changelog.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::Instant;
 
-use crate::base::shared_request::SharedRequest;
-use crate::base::sync::lock;
+use crate::base::shared_request::SharedRequests;
 use crate::clients::brokers::ClusterClient;
 use crate::services::admin::{AdminError, KafkaAdmin, KafkaGroup, KafkaMember};
 
@@ -30,10 +28,13 @@ pub(super) enum Ownership {
 type Description = Arc<Result<Option<KafkaGroup>, AdminError>>;
 
 /// The requests for each former group, which all partitions share.
-#[derive(Default)]
-pub(super) struct FormerGroups(Mutex<BTreeMap<String, Arc<SharedRequest<Description>>>>);
+pub(super) struct FormerGroups(SharedRequests<String, Description>);
 
 impl FormerGroups {
+    pub(super) fn new() -> Self {
+        Self(SharedRequests::new(DESCRIBE_INTERVAL))
+    }
+
     /// Asks the coordinator of `group`, at most once in [`DESCRIBE_INTERVAL`].
     pub(super) async fn ownership(
         &self,
@@ -41,13 +42,10 @@ impl FormerGroups {
         group: &str,
         input: &TopicPartition,
     ) -> Ownership {
-        let new_request = || Arc::new(SharedRequest::new(DESCRIBE_INTERVAL));
-        let request = Arc::clone(lock(&self.0).entry(group.to_owned()).or_insert_with(new_request));
-
         let admin = KafkaAdmin::with(client.clone()).asking_once();
         let describe = async { Arc::new(admin.consumers(group).await) };
 
-        match &*request.response(Instant::now(), describe).await {
+        match &*self.0.of(group.to_owned()).response(Instant::now(), describe).await {
             Ok(Some(described)) if may_own(described, input) => Ownership::Owned,
             Ok(_) => Ownership::Released,
             Err(error @ AdminError::Refused { .. }) => Ownership::Hidden(error.to_string()),

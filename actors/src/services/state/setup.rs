@@ -69,7 +69,7 @@ impl StateSetup {
             member: OnceLock::new(),
             restore_thread: OnceLock::new(),
             restore_limits: RestoreLimits::new(),
-            former_groups: FormerGroups::default(),
+            former_groups: FormerGroups::new(),
             log: FailureLog::default(),
             topic_request: SharedRequest::new(Duration::ZERO),
             mark_request: SharedRequest::new(Duration::ZERO),

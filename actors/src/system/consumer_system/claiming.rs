@@ -24,6 +24,7 @@ use crate::data::record::{ReadOptions, Record};
 use crate::data::registry::OwnedPartition;
 use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
 use crate::services::joins::FedTopics;
+use crate::services::log_ends::LogEnds;
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 
@@ -52,6 +53,7 @@ pub(crate) struct Claiming {
     pub(super) security_check: Arc<OnceLock<Result<(), String>>>,
     /// What the subscriptions need of the brokers. The first join fails if they lack it.
     pub(super) requirements: Arc<Requirements>,
+    pub(super) log_ends: LogEnds,
     /// Empty without ZooKeeper.
     pub(crate) session: Slot<ZkSession>,
     /// Empty if only ZooKeeper coordinates the group.

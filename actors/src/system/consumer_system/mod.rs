@@ -120,7 +120,7 @@ impl ConsumerSystem {
 
     fn new(parts: Arc<Parts>, kind: Arc<MemberKind>, member: ConsumerHandle, stop_guard: StopGuard) -> Self {
         Self {
-            monitor: Monitor::new(&parts),
+            monitor: Monitor::default(),
             key_sampling: KeySampling::default(),
             parts,
             kind,

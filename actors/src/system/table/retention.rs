@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use actix::prelude::*;
+
 use super::served::Settings;
+use crate::services::admin::KafkaAdmin;
 use crate::services::admin::tombstones::{DEFAULT_RETENTION, TRUSTED_LOAD_TIME, longest_lag};
-use crate::system::consumer_system::ConsumerHandle;
-use crate::system::consumer_system::catching_up::ReadTopicSetting;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// The topic's `delete.retention.ms`, once it has been asked for.
 #[derive(Default)]
@@ -77,4 +79,21 @@ impl Retention {
 async fn read_setting(member: &ConsumerHandle, topic: &Arc<str>, key: &'static str) -> Option<String> {
     let request = ReadTopicSetting { topic: Arc::clone(topic), key };
     member.address().send(request).await.ok().flatten()
+}
+
+/// Requests a setting of a topic. The reply is `None` if the brokers do not report it.
+#[derive(Message)]
+#[rtype(result = "Option<String>")]
+struct ReadTopicSetting {
+    topic: Arc<str>,
+    key: &'static str,
+}
+
+impl Handler<ReadTopicSetting> for ConsumerSystem {
+    type Result = ResponseFuture<Option<String>>;
+
+    fn handle(&mut self, request: ReadTopicSetting, _: &mut Self::Context) -> Self::Result {
+        let admin = KafkaAdmin::with(self.parts.client()).asking_once();
+        Box::pin(async move { admin.topic_setting(&request.topic, request.key).await.ok()? })
+    }
 }

@@ -4,30 +4,22 @@
 //! may not fetch for a long time, and its position meanwhile refers to the former leader's log.
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
+use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::kafka::offset_for_leader_epoch::EpochEnd;
 
 use crate::actors::fetcher_manager::truncation::{self, TruncationCheck};
-use crate::clients::brokers::{BrokerAddress, ClusterClient, LeaderConnection};
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{OwnedPartition, TopicRegistry};
+use crate::services::log_ends::Logs;
 
 /// A leader with which a claim has not validated its position yet.
 pub(super) struct NewLeader {
     epoch: i32,
-    /// Asks where the epoch of the claim's last fetched record ends, if that epoch is known.
-    question: Option<EpochPartition>,
-    /// Where that epoch ends in the leader's log, if the leader can tell, or why it could not be asked.
+    /// Where the epoch of the claim's last fetched record ends in the leader's log, if that epoch is known
+    /// and the leader can tell, or why it could not be asked.
     end: Result<Option<EpochEnd>, String>,
 }
 
 impl NewLeader {
-    /// Returns `None` unless the claim follows a leader from before `epoch`.
-    pub(super) fn of(claim: &OwnedPartition, epoch: i32) -> Option<Self> {
-        let lineage = claim.log.lineage();
-        let question = lineage.question(claim.topic_partition.partition, Some(epoch));
-
-        lineage.is_behind(Some(epoch)).then_some(Self { epoch, question, end: Ok(None) })
-    }
-
     /// Whether the claim still follows an earlier leader.
     pub(super) fn is_new_to(&self, claim: &OwnedPartition) -> bool {
         claim.log.lineage().is_behind(Some(self.epoch))
@@ -45,27 +37,29 @@ impl NewLeader {
     }
 }
 
-/// Asks `broker`, the new leader of these partitions, where their last fetched epochs end.
-pub(super) async fn ask_for_epoch_ends(
-    client: &ClusterClient,
-    broker: &BrokerAddress,
-    partitions: &mut [(TopicPartition, NewLeader)],
-) {
-    let questions = partitions.iter().filter_map(|(key, leader)| Some((key.clone(), leader.question?)));
-    let request = Vec::from_iter(questions);
-    if request.is_empty() {
-        return;
+/// Finds the claims among `keys` that follow an earlier leader, and asks where their last fetched epochs end.
+pub(super) async fn find_new_leaders(
+    registry: &TopicRegistry,
+    logs: &Logs<'_>,
+    keys: &[TopicPartition],
+) -> OrderedMap<TopicPartition, NewLeader> {
+    let mut new_leaders = OrderedMap::new();
+    let mut questions = OrderedMap::new();
+
+    for key in keys {
+        let (Some(claim), Some(epoch)) = (registry.get(key), logs.leader_epoch(key)) else { continue };
+        let lineage = claim.log.lineage();
+
+        if lineage.is_behind(Some(epoch)) {
+            new_leaders.insert(key.clone(), NewLeader { epoch, end: Ok(None) });
+            questions.extend(lineage.question(key.partition, Some(epoch)).map(|asked| (key.clone(), asked)));
+        }
     }
 
-    let ask = |connection| async {
-        LeaderConnection { connection, read_committed: false }.epoch_ends(&request).await
-    };
-    let response = client.ask(broker, ask).await;
-
-    for (key, leader) in partitions.iter_mut().filter(|(_, leader)| leader.question.is_some()) {
-        leader.end = match &response {
-            Ok(ends) => Ok(ends.get(key).copied()),
-            Err(error) => Err(error.to_string()),
-        };
+    for (key, end) in logs.epoch_ends(&questions).await {
+        if let Some(new_leader) = new_leaders.get_mut(&key) {
+            new_leader.end = end.map_err(|failure| failure.why);
+        }
     }
+    new_leaders
 }

@@ -23,9 +23,8 @@ use tokio::time::Instant;
 
 use super::CatchUpError;
 use super::elections::NewLeader;
-use super::listing::{ListLogs, Listing, Scope};
 use super::obstacles::Obstacle;
-use super::sharing::SharedListings;
+use super::scope::{ListLogs, Listing, Scope};
 use super::timers::wait_for_timers;
 use crate::clients::brokers::Topics;
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
@@ -53,7 +52,6 @@ pub(crate) struct Goal {
     /// How long a topic or a partition may be missing, and durable state unusable, if the application has
     /// said so.
     patience: Option<Duration>,
-    shared: Option<SharedListings>,
     /// For a job: the timers of durable state that could fire at this time, in Unix milliseconds, must be
     /// committed too.
     timers_until: Option<i64>,
@@ -138,7 +136,6 @@ impl Goal {
             missing_since: None,
             allows_missing_topics: member.config.allow_missing_topics,
             patience: None,
-            shared: None,
             timers_until: None,
         }
     }
@@ -146,12 +143,6 @@ impl Goal {
     /// Sets how long a topic or a partition may be missing, and durable state unusable.
     pub(super) fn with_patience(self, patience: Option<Duration>) -> Self {
         Self { patience, ..self }
-    }
-
-    /// Lets the goal of one partition share its requests with those of others.
-    #[cfg(feature = "state")]
-    pub(super) fn sharing(self, shared: SharedListings) -> Self {
-        Self { shared: Some(shared), ..self }
     }
 
     /// Gives the goal [waits for timers](Self::timer_waits) that could fire at this time, in Unix
@@ -186,8 +177,7 @@ impl Goal {
 
     /// Asks for the bounds of the logs. Fails if the member has ended; any other failure becomes a [`Wait`].
     pub(super) async fn list(&mut self) -> Result<(), CatchUpError> {
-        let request = ListLogs { scope: self.scope.clone(), shared: self.shared.clone() };
-        let Ok(listing) = self.member.system.send(request).await else {
+        let Ok(listing) = self.member.system.send(ListLogs(self.scope.clone())).await else {
             return Err(self.member.why_ended().await);
         };
 
@@ -256,7 +246,7 @@ impl Goal {
             return vec![Wait::Other("a rebalance is in progress".to_owned())];
         };
 
-        if let Scope::Partition(key) = &self.scope
+        if let Scope::Partition(key, _) = &self.scope
             && !assigned.contains(key)
         {
             return vec![Wait::Failed(CatchUpError::NotOwned(key.clone()))];

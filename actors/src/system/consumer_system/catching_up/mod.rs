@@ -2,9 +2,9 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `listing` | asks the leaders for the ends of the logs |
-//! | `sharing` | lets the partitions with due timers share those requests |
-//! | `sources` | lets those timers wait for the sources of a fed topic, through `services::joins` |
+//! | `scope` | chooses the logs, whose ends `services::log_ends` then lists |
+//! | `elections` | asks a new leader which of the fetched records it has |
+//! | `sources` | lets due timers wait for the sources of a fed topic, through `services::joins` |
 //! | `goal` | compares the member's positions with those ends |
 //! | `job` | also waits for commits, retries and other members, and then ends the member |
 //! | `timers` | makes a job wait for the timers of durable state |
@@ -13,9 +13,8 @@
 mod elections;
 mod goal;
 mod job;
-mod listing;
 mod obstacles;
-mod sharing;
+mod scope;
 #[cfg(feature = "state")]
 mod sources;
 mod timers;
@@ -29,11 +28,10 @@ use tokio::time::{Instant, sleep};
 
 use super::ConsumerHandle;
 use crate::base::tasks::with_runtime;
+use crate::services::log_ends::Requests;
 pub(crate) use goal::{Goal, POLL_INTERVAL, Wait};
 pub use job::Job;
-pub(crate) use listing::{ReadTopicSetting, Scope};
-#[cfg(feature = "state")]
-pub(crate) use sharing::SharedListings;
+pub(crate) use scope::Scope;
 
 /// The interval between the log lines of a long wait.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
@@ -150,7 +148,7 @@ impl ConsumerHandle {
         let partition = TopicPartition::new(topic, partition);
 
         for member in self.with_added() {
-            match member.reach(Scope::Partition(partition.clone())).await {
+            match member.reach(Scope::Partition(partition.clone(), Requests::Own)).await {
                 Err(CatchUpError::NotOwned(_)) => {}
                 outcome => return outcome,
             }
@@ -172,21 +170,10 @@ impl ConsumerHandle {
     }
 
     /// Waits until this member alone has caught up with the logs of `scope`.
-    async fn reach(&self, scope: Scope) -> Result<(), CatchUpError> {
-        self.reach_goal(Goal::new(self, scope)).await
-    }
-
-    /// Whether one of this member's own partitions catches up. The wait may begin a little later, to share
-    /// its requests.
-    #[cfg(feature = "state")]
-    pub(crate) async fn catch_up_sharing(&self, partition: TopicPartition, shared: SharedListings) -> bool {
-        let goal = Goal::new(self, Scope::Partition(partition)).sharing(shared);
-        self.reach_goal(goal).await.is_ok()
-    }
-
-    async fn reach_goal(&self, mut goal: Goal) -> Result<(), CatchUpError> {
+    pub(super) async fn reach(&self, scope: Scope) -> Result<(), CatchUpError> {
         self.require_positions()?;
 
+        let mut goal = Goal::new(self, scope);
         let mut reminder = Reminder::new();
 
         loop {

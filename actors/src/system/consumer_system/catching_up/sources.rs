@@ -5,8 +5,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::{Instant, sleep};
 
-use super::listing::{Listing, Scope, list};
-use crate::services::joins::source_wait::{CHECK_SPACING, Check, Offsets, SourceWait};
+use crate::services::joins::source_wait::{CHECK_SPACING, Check, SourceWait};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 impl ConsumerHandle {
@@ -40,30 +39,11 @@ impl Handler<CheckSources> for ConsumerSystem {
 
     fn handle(&mut self, CheckSources(sources): CheckSources, _: &mut Self::Context) -> Self::Result {
         let claiming = self.kind.claiming().cloned();
-        let client = self.monitor.offsets_client();
         let asked_at = Instant::now();
 
         Box::pin(async move {
             let claiming = claiming.filter(|claiming| !claiming.is_stopping())?;
-
-            let list_logs =
-                async |topics| all_bounds(list(&claiming, &client, &Scope::Topics(topics), None).await?);
-            Some(sources.check(asked_at, &claiming.config, &client, list_logs).await)
+            Some(sources.check(asked_at, &claiming.config, &claiming.log_ends).await)
         })
     }
-}
-
-/// Fails unless the start and the end of every log are known.
-fn all_bounds(listing: Listing) -> Result<Offsets, String> {
-    // A hidden source may have records, so `troupe.allow.missing.topics` does not apply.
-    if let Some(missing) = listing.missing {
-        return Err(format!("{missing} does not exist, or an ACL hides it"));
-    }
-
-    let mut logs = Offsets::new();
-    for (key, bounds) in listing.logs {
-        let bounds = bounds.map_err(|why| format!("the end of {key} is unknown: {why}"))?;
-        logs.insert(key, bounds);
-    }
-    Ok(logs)
 }

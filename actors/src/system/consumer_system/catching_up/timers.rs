@@ -11,8 +11,8 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::GRACE;
 
 use super::goal::{Goal, Wait, wait_for_halt};
-use super::listing::{Scope, handling_of};
 use super::obstacles::ObstacleTimer;
+use super::scope::{Scope, handling_of};
 use super::{CatchUpError, next_wait};
 use crate::actors::group_session::DescribeMembership;
 use crate::clients::brokers::Topics;

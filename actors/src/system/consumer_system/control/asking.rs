@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::{Partitioner, TopicPartition};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -15,7 +14,6 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use super::key_sampling::{CheckMapping, Mapping, Sampled};
 use crate::base::tasks::with_runtime;
 use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
-use crate::services::admin::KafkaAdmin;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// How often a waiting question looks for changes that its partition's actor does not announce.
@@ -477,14 +475,12 @@ impl Handler<LogEnd> for ConsumerSystem {
     type Result = ResponseFuture<Result<i64, String>>;
 
     fn handle(&mut self, LogEnd { partition, deadline }: LogEnd, _: &mut Self::Context) -> Self::Result {
-        // not `read_committed`, because acknowledged writes can lie beyond the last stable offset
-        let admin = KafkaAdmin::with(self.parts.client()).with_timeout(deadline - Instant::now());
+        let claiming = self.kind.claiming().cloned();
 
         Box::pin(async move {
-            let mut offsets = admin.log_offsets(std::slice::from_ref(&partition), LATEST).await;
-            let end = offsets.remove(&partition).transpose()?.flatten();
-
-            end.ok_or_else(|| "the leader returned no offset".to_owned())
+            let claiming = claiming.ok_or("a member of a share group has no positions")?;
+            // even under `read_committed`, because acknowledged writes can lie beyond the last stable offset
+            claiming.log_ends.high_watermark(&partition, deadline).await
         })
     }
 }

@@ -10,6 +10,7 @@ use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use crate::actors::offset_committer::SeekError;
 use crate::actors::stream_queue::{SeekTarget, StreamSeek, TakenBack};
 use crate::base::clock;
+use crate::services::admin::KafkaAdmin;
 use crate::services::rebalance_listener::BeforeStartingPartitions;
 use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::kind::MemberKind;
@@ -36,7 +37,10 @@ impl Parts {
             SeekTarget::End => LATEST,
         };
 
-        let found = self.admin_for(&partition.topic).offset_at(&partition, time).await;
+        // At the member's own isolation level, both see the same end of the log.
+        let admin =
+            KafkaAdmin::with(self.client()).with_read_committed(self.reads_committed(&partition.topic));
+        let found = admin.offset_at(&partition, time).await;
         found.map_err(|why| match target {
             SeekTarget::Time(_) => SeekError::TimeNotFound { partition, why },
             _ => SeekError::EndNotFound { partition, why },

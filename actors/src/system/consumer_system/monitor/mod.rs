@@ -10,12 +10,11 @@
 //! | [`open_transactions`] | A partition that waits for another producer's transaction |
 //! | [`uncommitted`] | A member that never commits |
 //!
-//! [`lag`] keeps the end offsets fresh, on which these checks rely. All of them run on timers of the
-//! `ConsumerSystem`, and read the registry, so they also work while a handler blocks its thread.
+//! `services::log_ends` keeps the end offsets fresh, on which these checks rely. All of them run on timers of
+//! the `ConsumerSystem`, and read the registry, so they also work while a handler blocks its thread.
 //! [`other_groups`] tells a stream whether another group reads a retry that the stream has found.
 
 mod given_up;
-mod lag;
 mod named_topics;
 pub(super) mod open_transactions;
 mod other_groups;
@@ -37,8 +36,6 @@ use kafka_troupe_proto::schemas::status::v1::OwnedPartition;
 use super::kind::MemberKind;
 use super::life::Life;
 use super::{ConsumerSystem, Parts, Status};
-use crate::clients::brokers::ClusterClient;
-use lag::LagRefresh;
 use named_topics::NamedTopics;
 use other_groups::OtherGroups;
 use settling::{Settling, Unsettled};
@@ -50,29 +47,17 @@ use uncommitted::Uncommitted;
 type Ctx = Context<ConsumerSystem>;
 
 /// The state of all checks.
+#[derive(Default)]
 pub(super) struct Monitor {
     stuck: StuckHandlers,
     stalls: Stalls,
     settling: Settling,
     topics: NamedTopics,
-    lag: LagRefresh,
     uncommitted: Uncommitted,
     other_groups: OtherGroups,
 }
 
 impl Monitor {
-    pub(super) fn new(parts: &Parts) -> Self {
-        Self {
-            stuck: StuckHandlers::default(),
-            stalls: Stalls::default(),
-            settling: Settling::default(),
-            topics: NamedTopics::default(),
-            lag: LagRefresh::new(parts),
-            uncommitted: Uncommitted::default(),
-            other_groups: OtherGroups::default(),
-        }
-    }
-
     /// Starts the checks that need no connection. Most are about claims, which a share group lacks.
     pub(super) fn start(parts: &Parts, kind: &MemberKind, ctx: &mut Ctx) {
         StuckHandlers::watch(parts, ctx);
@@ -85,7 +70,11 @@ impl Monitor {
         NamedTopics::watch_co_partitioned(Arc::clone(claiming), ctx);
         open_transactions::watch(ctx);
         Uncommitted::watch(Arc::clone(claiming), ctx);
-        LagRefresh::watch(ctx);
+
+        let claiming = Arc::clone(claiming);
+        ctx.spawn(fut::wrap_future(async move {
+            claiming.log_ends.keep_lag_fresh(&|topic| claiming.reads_committed(topic)).await;
+        }));
     }
 
     /// Makes a last check while the member still has its partitions.
@@ -138,11 +127,6 @@ impl Monitor {
     /// The offsets at the ends of logs from which the cleaner has removed all batches.
     pub(super) fn compacted_tails(&self, parts: &Parts) -> OrderedMap<TopicPartition, Range<i64>> {
         self.stalls.compacted_tails(parts)
-    }
-
-    /// The client that reads end offsets. Other readers of them share its connections.
-    pub(super) fn offsets_client(&self) -> ClusterClient {
-        self.lag.client.clone()
     }
 }
 

@@ -20,7 +20,6 @@ use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::{Cluster, ClusterClient};
 use crate::data::registry::{OwnedPartition, TopicRegistry};
-use crate::services::admin::KafkaAdmin;
 use crate::services::dead_letters::DeadLetters;
 use crate::system::group_view::GroupReader;
 use writing::Writing;
@@ -85,16 +84,14 @@ impl Parts {
     }
 
     /// A new handle to the member's cluster client.
-    pub(super) fn client(&self) -> ClusterClient {
+    pub(crate) fn client(&self) -> ClusterClient {
         ClusterClient::new(&self.brokers, self.connect.clone())
     }
 
-    /// An admin client with the isolation level at which the member reads `topic`, so that both see the same
-    /// end of a log. A retry topic is read with `read_committed`.
-    pub(super) fn admin_for(&self, topic: &str) -> KafkaAdmin {
-        let read_committed = self.config.isolation_level == IsolationLevel::ReadCommitted
-            || self.writing.delays.contains_key(topic);
-        KafkaAdmin::with(self.client()).with_read_committed(read_committed)
+    /// Whether the member reads `topic` with `read_committed`, which it always does for a retry topic.
+    pub(super) fn reads_committed(&self, topic: &str) -> bool {
+        self.config.isolation_level == IsolationLevel::ReadCommitted
+            || self.writing.delays.contains_key(topic)
     }
 
     /// The settings of the claim's subscription, unless that is pulled.

@@ -18,9 +18,10 @@ use crate::clients::brokers::ClusterClient;
 use crate::services::joins::FedTopics;
 use crate::services::joins::source_offsets::{Join, Objection, SourceTopic};
 use crate::services::joins::source_wait::SourceWait;
+use crate::services::log_ends::Requests;
 use crate::services::state::{Changelog, Member};
 use crate::system::consumer_system::StartError;
-use crate::system::consumer_system::catching_up::SharedListings;
+use crate::system::consumer_system::catching_up::Scope;
 use crate::system::subscription::subscribed::{Subscribed, Topics, dead_letter_topics};
 
 /// The time until the check of a join is repeated during an outage.
@@ -114,12 +115,10 @@ pub(super) fn connect(
 ) {
     for setup in all.iter().filter_map(|subscribed| subscribed.state.as_ref()) {
         let pending = builder.pending_handle();
-        let shared = SharedListings::new();
         let sources = setup.fed_topic.as_ref().map(|topic| SourceWait::new(fed_topics, topic));
 
         let catch_up = move |key: TopicPartition| {
             let pending = pending.clone();
-            let shared = shared.clone();
             let sources = sources.clone();
 
             let caught_up = async move {
@@ -131,7 +130,7 @@ pub(super) fn connect(
                 {
                     return false;
                 }
-                member.catch_up_sharing(key, shared).await
+                member.reach(Scope::Partition(key, Requests::Shared)).await.is_ok()
             };
             caught_up.boxed_local()
         };

@@ -33,6 +33,7 @@ use crate::data::lease::Lease;
 use crate::data::registry::TopicRegistry;
 use crate::data::start_offset::Declaration;
 use crate::services::admin::cluster_of;
+use crate::services::log_ends::LogEnds;
 use crate::services::rebalance_listener::{
     BeforeReleasingPartitions, BeforeStartingPartitions, ListenerMailboxes, ListeningMember, OwnershipLost,
     RebalanceClosures, RebalanceListener,
@@ -458,6 +459,7 @@ impl Builder {
             ),
             _ => {
                 let lease = Arc::new(Lease::new());
+                let metadata = Slot::default();
                 let memory_store = (!config.has_group()).then(|| MemoryStore::new(&self.selection.offsets));
 
                 MemberKind::Claiming(Arc::new(Claiming {
@@ -477,9 +479,10 @@ impl Builder {
                     inherited: Arc::new(Inherited::new(&parts.brokers, memory_store)),
                     security_check: Arc::default(),
                     requirements: Arc::new(Requirements::new(subscribed::need_for_headers(&self.subscribed))),
+                    log_ends: LogEnds::new(&parts.client(), Arc::clone(&registry), metadata.clone()),
                     session: Slot::default(),
                     group_session: Slot::default(),
-                    metadata: Slot::default(),
+                    metadata,
                     coordinator: Slot::default(),
                     fetchers: Slot::default(),
                     committer: Slot::default(),
