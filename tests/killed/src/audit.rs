@@ -8,6 +8,7 @@ use troupe_cluster::audit::{self, Readers};
 use crate::jobs::Jobs;
 use crate::journal::Entry;
 use crate::outputs::Inputs;
+use crate::repeats::Repeats;
 use crate::storage::Commit;
 
 /// How much a warmed-up member's anonymous resident memory may grow.
@@ -29,6 +30,8 @@ pub struct Audit {
     pub readers: Readers,
     /// Present once the journal shows a share group, which handles records in any order.
     pub jobs: Option<Jobs>,
+    /// Present in a run that only kills.
+    pub repeats: Option<Repeats>,
     /// The handled records that no cut has destroyed.
     pub inputs: Inputs,
     /// The line of each member's last handled record.
@@ -54,6 +57,7 @@ impl Default for Audit {
             records,
             readers,
             jobs: None,
+            repeats: None,
             inputs,
             last_handled,
             unsettled,
@@ -70,6 +74,10 @@ impl Audit {
     /// Adds the next line. Fails for a skipped or wrong record, an early commit, and two readers.
     pub fn add(&mut self, member: &str, entry: &Entry) -> Result<(), String> {
         self.lines += 1;
+        if let Some(repeats) = &mut self.repeats {
+            repeats.add(member, entry)?;
+        }
+
         let by_member = |why| format!("{why}, at {member}");
         match *entry {
             Entry::Started { partition } => {

@@ -54,28 +54,18 @@ pub type Commits = BTreeMap<(String, String, i32), Vec<Commit>>;
 impl Store {
     /// Reads ZooKeeper's transaction log or the offsets topic.
     pub fn commits(self, cluster: &Cluster) -> Result<Commits, ClusterError> {
-        self.commits_of(cluster, &|_| true)
-    }
-
-    /// Like [`Self::commits`], for some groups of a cluster in which others may have stored invalid offsets.
-    pub fn commits_of(
-        self,
-        cluster: &Cluster,
-        is_wanted: &dyn Fn(&str) -> bool,
-    ) -> Result<Commits, ClusterError> {
         let mut commits = Commits::new();
         let all: Vec<_> = match self {
             Self::ZooKeeper => {
                 let all = cluster.zookeeper().transaction_log().more()?.into_iter();
-                all.filter_map(|it| Some((in_zookeeper(&it.change, is_wanted)?, it.time))).collect()
+                all.filter_map(|it| Some((in_zookeeper(&it.change)?, it.time))).collect()
             }
             Self::Kafka => {
                 let all = cluster.stored_offsets_with(READ_COMMITTED)?.into_iter();
-                all.filter(|stored| is_wanted(&stored.group))
-                    .filter_map(|it| {
-                        Some(((it.group, it.topic, it.partition, it.offset?), it.timestamp.unwrap_or(-1)))
-                    })
-                    .collect()
+                all.filter_map(|it| {
+                    Some(((it.group, it.topic, it.partition, it.offset?), it.timestamp.unwrap_or(-1)))
+                })
+                .collect()
             }
         };
         for ((group, topic, partition, offset), at) in all {
@@ -86,16 +76,12 @@ impl Store {
 }
 
 /// `/consumers/GROUP/offsets/TOPIC/PARTITION`.
-fn in_zookeeper(change: &Change, is_wanted: &dyn Fn(&str) -> bool) -> Option<(String, String, i32, i64)> {
+fn in_zookeeper(change: &Change) -> Option<(String, String, i32, i64)> {
     let (Change::Create { path, data, .. } | Change::SetData { path, data, .. }) = change else {
         return None;
     };
     let (group, rest) =
         path.strip_prefix(Cluster::CHROOT)?.strip_prefix("/consumers/")?.split_once("/offsets/")?;
-    if !is_wanted(group) {
-        return None;
-    }
-
     let (topic, partition) = rest.split_once('/')?;
     let text = String::from_utf8(data.clone()?).expect("an offset is text");
     let partition = partition.parse().expect("a partition is a number");

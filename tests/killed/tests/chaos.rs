@@ -1,5 +1,6 @@
 //! `cargo chaos`: its checks on small histories, and short runs.
 
+use std::ops::Range;
 use std::process::Command;
 use std::sync::Mutex;
 
@@ -8,6 +9,7 @@ use troupe_killed::audit::{Audit, Excuse, Fenced, MEMORY_GROWTH_KIB, check_commi
 use troupe_killed::jobs::{Id, Job, Outcomes, Stored};
 use troupe_killed::journal::parse;
 use troupe_killed::outputs::{OF_FAILED_ATTEMPT, Outputs};
+use troupe_killed::repeats::Repeats;
 use troupe_killed::storage::Commit;
 
 const HAND_OVER: &str = "a started 0; a delivered 0 0; a handled 0 0 0; b started 0; b delivered 0 0";
@@ -76,6 +78,36 @@ fn check_names_a_stalled_partition_and_an_idle_member() {
     fails_with(audit.check_reached(&[1, 2]), "partition 1 is at 1 of 2");
     fails_with(audit.check_reached(&[1, 1, 1]), "partition 2 is at 0");
     fails_with(audit.check_reads("a", 1), "a handles nothing");
+}
+
+/// `a` handles 300 records, makes these steps of a commit after 290, and is killed. `b` reads from `first`.
+fn repeats_after_kill(commit: &[&str], first: i64) -> Result<(), String> {
+    let handled =
+        |member, offsets: Range<i64>| offsets.map(move |it| format!("{member} handled 0 {it} {it}"));
+    let commit = commit.iter().map(|step| format!("a {step}"));
+    let history =
+        handled("a", 0..290).chain(commit).chain(handled("a", 290..300)).chain(handled("b", first..300));
+
+    let mut repeats = Repeats::default();
+    repeats.killed("a");
+    history.map(|line| parse(&line)).try_for_each(|(member, entry)| repeats.add(&member, &entry))
+}
+
+#[test]
+fn check_allows_only_the_repeats_that_a_kill_explains() {
+    let answered = ["committing", "committed 0 286"];
+    assert_eq!(repeats_after_kill(&answered, 286), Ok(()));
+    fails_with(repeats_after_kill(&answered, 285), "over 14 records of a");
+    assert_eq!(repeats_after_kill(&["committing"], 96), Ok(()));
+    fails_with(repeats_after_kill(&["committing"], 95), "over 204 records of a");
+
+    fails_with(repeats_after_kill(&["failed late"], 300), "a commit of a failed");
+    fails_with(repeats_after_kill(&["handled 0 289 289"], 300), "a handled 0@289 after 289");
+
+    let mut audit = Audit::default();
+    audit.repeats = Some(Repeats::default());
+    let mut lines = ["a handled 0 0 0", "b handled 0 0 0"].map(parse).into_iter();
+    fails_with(lines.try_for_each(|(member, entry)| audit.add(&member, &entry)), "a, which was not killed");
 }
 
 #[test]
@@ -187,10 +219,28 @@ fn check_refuses_growing_memory() {
 fn run(arguments: &str) -> Result<(), String> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock();
+    run_at_once(arguments)
+}
+
+/// Does not wait for other runs, which suits one that only kills: it has one broker, and mostly waits.
+fn run_at_once(arguments: &str) -> Result<(), String> {
     let arguments = format!("{arguments} --seed {}", troupe_cluster::seed(1));
     let output = Command::new(env!("CARGO_BIN_EXE_chaos")).args(arguments.split(' ')).output().unwrap();
     print!("{}", String::from_utf8_lossy(&output.stdout));
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+}
+
+/// Offsets are in ZooKeeper, in Kafka and in both.
+#[test]
+fn a_kill_loses_no_record_and_repeats_only_uncommitted_ones() {
+    run_at_once("--kill-rounds 1 --kafka 1.1.1").unwrap();
+}
+
+#[test]
+#[ignore = "long run: more versions"]
+fn a_kill_loses_no_record_and_repeats_only_uncommitted_ones_on_later_brokers() {
+    run("--kill-rounds 3 --kafka 2.8.2").unwrap();
+    run("--kill-rounds 1 --kafka 3.9.1").unwrap();
 }
 
 /// A minute fits only a few faults. These need no restart of a server.

@@ -1,6 +1,7 @@
 //! `cargo chaos`: five member processes consume from real servers under faults, while this process audits their
 //! journals, their output and the offset stores. The three brokers are 100 ms away. The faults, which
-//! `--help` lists, occur one at a time, in shuffled rounds.
+//! `--help` lists, occur one at a time, in shuffled rounds. With `--kill-rounds`, one or two members read
+//! from one broker, emit nothing, and are only killed.
 //!
 //! | Check | Fails if |
 //! |---|---|
@@ -13,11 +14,13 @@
 //! | Durable state | A count in the changelog is not that of the input, a timer is lost or has fired twice, or the log cleaner has not run. With record time, also if expiries or timers have not followed the timestamps. |
 //! | Recovery | A partition or a member has not caught up 90 s after a fault, or while a member or a broker is down. |
 //! | Memory, fetches | A process grows by over 8 MiB after its first 20 s, or no fetch has grown. |
+//! | Repeats, with `--kill-rounds` | A commit fails, a process handles a record twice, or more is handled again than a kill has left uncommitted. |
 //! | Share groups | A record has neither output nor a dead letter, lag remains, a good record is dead-lettered, the brokers give up a tenth, or no slow record succeeds in one delivery. |
 
 mod changes;
 mod faults;
 mod gaps;
+mod kills;
 mod member;
 mod moving;
 mod process;
@@ -91,6 +94,9 @@ struct Args {
     /// Combine the changes to the topic only with these changes of owner; each pair occurs once a round, within 3 s
     #[arg(long, value_enum, value_delimiter = ',')]
     owners: Vec<OfOwner>,
+    /// Only kill members of ZooKeeper groups, in this many rounds of six kills, and limit the repeats
+    #[arg(long, conflicts_with_all = ["minutes", "coordination", "exactly_once", "faults", "owners"])]
+    kill_rounds: Option<u32>,
     /// Disable the members' leases, to show that the check for one reader fails
     #[arg(long)]
     without_lease: bool,
@@ -103,6 +109,10 @@ struct Args {
 }
 
 impl Args {
+    fn only_kills(&self) -> bool {
+        self.kill_rounds.is_some()
+    }
+
     fn kafka(&self) -> KafkaVersion {
         self.kafka.unwrap_or(match self.coordination {
             Mode::Consumer => KafkaVersion::V4_1_1,
@@ -152,6 +162,8 @@ fn report(args: &Args) -> Result {
         return Err("--exactly-once needs --coordination classic or consumer".into());
     } else if args.coordination == Mode::Share && args.kafka() < KafkaVersion::V4_4_0 {
         return Err("--coordination share needs the dead-letter topics of Kafka 4.4".into());
+    } else if args.only_kills() && args.kafka().is_kraft() {
+        return Err("--kill-rounds needs brokers that register in ZooKeeper".into());
     }
     let folder = tempfile::Builder::new().prefix("troupe-chaos-").tempdir()?.keep();
     let about =
@@ -163,16 +175,29 @@ fn report(args: &Args) -> Result {
 
 fn run(args: &Args, folder: &Path) -> Result {
     let world = World::start(args, folder)?;
+    let result = match args.kill_rounds {
+        Some(rounds) => kills::run(&world, rounds),
+        None => run_with_faults(&world),
+    };
+    result.inspect_err(|_| world.servers.copy_logs(folder))
+}
+
+fn run_with_faults(world: &World<'_>) -> Result {
+    let mode = world.args.coordination;
+    world.members.iter().try_for_each(|member| lock(member).start(world))?;
+    // no record precedes the first positions, so none is exempt
+    world.wait("the first positions", || world.servers.check_positions())?;
+
     thread::scope(|scope| {
         scope.spawn(|| world.run_part(|| world.produce()));
-        if args.coordination == Mode::Moving {
-            scope.spawn(|| world.run_part(|| moving::keep_moving(&world)));
+        if mode == Mode::Moving {
+            scope.spawn(|| world.run_part(|| moving::keep_moving(world)));
         }
-        world.run_part(|| inject_rounds(&world));
+        world.run_part(|| inject_rounds(world));
     });
-    let finish = if args.coordination == Mode::Share { share::verdict::finish } else { verdict::finish };
-    let result = world.outcome().and_then(|()| finish(&world));
-    result.inspect_err(|_| world.servers.copy_logs(folder))
+    world.outcome()?;
+
+    if mode == Mode::Share { share::verdict::finish(world) } else { verdict::finish(world) }
 }
 
 /// Injects all faults in a shuffled order, one at a time, and repeats that until the time is over.

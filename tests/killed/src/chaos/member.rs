@@ -21,7 +21,7 @@ use troupe_killed::journal::Journal;
 use troupe_killed::outputs::{self, OF_FAILED_ATTEMPT};
 
 use crate::reports::Reports;
-use crate::{OTHER_TOPIC, Result, TOPIC, output_topic, share, state};
+use crate::{OTHER_TOPIC, Result, TOPIC, kills, output_topic, share, state};
 
 #[derive(clap::Parser)]
 pub struct Args {
@@ -36,6 +36,8 @@ pub struct Args {
     detached_output: bool,
     #[arg(long)]
     plain_commits: bool,
+    #[arg(long)]
+    counted_commits: bool,
     #[arg(long)]
     state: bool,
     #[arg(long)]
@@ -243,6 +245,12 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     let is_share = config.coordination == Coordination::Share;
     let changelog = state::changelog(&config.group_id);
     let (target, builder) = (output_topic(&config.group_id), ConsumerSystem::builder(config));
+    if args.counted_commits {
+        let subscribed = kills::handler::subscribe(journal, builder.offsets());
+        let member = builder.subscription(subscribed).start().await?;
+        println!("{:?}", member.run_until_terminated().await);
+        return Ok(());
+    }
     let worker = Worker {
         journal: Arc::new(journal),
         behaviour: Behaviour::path(&args.folder, args.index),

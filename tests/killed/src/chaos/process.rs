@@ -35,7 +35,7 @@ impl Slot {
     }
 
     /// The name in journals and logs: `m2-3` is the third process of member 2.
-    fn name(&self) -> String {
+    pub fn name(&self) -> String {
         format!("m{}-{}", self.index, self.starts)
     }
 
@@ -56,6 +56,7 @@ impl Slot {
         command.extend(world.args.without_lease.then(|| "--without-lease".into()));
         command.extend(world.args.detached_output.then(|| "--detached-output".into()));
         command.extend(world.args.plain_commits.then(|| "--plain-commits".into()));
+        command.extend(world.args.only_kills().then(|| "--counted-commits".into()));
         command.extend(world.args.state.then(|| "--state".into()));
         command.extend(world.args.record_time.map(|grace| format!("--record-time={grace}").into()));
         self.program = Some(Process::start(command, &world.folder.join(format!("{name}.log")))?);
@@ -79,18 +80,23 @@ impl Slot {
         let status =
             world.wait(&format!("the exit of {name}"), || Ok(program.ended()?.ok_or("it is running")?))?;
         self.program = None;
-        // SIGTERM ends a process that has not joined yet
-        if status.success() || status.signal() == Some(Signal::TERM.as_raw()) {
+        // SIGTERM ends a process that has not joined yet, but a run that only kills stops no such process
+        if status.success() || (status.signal() == Some(Signal::TERM.as_raw()) && !world.args.only_kills()) {
             return Ok(());
         }
         Err(format!("{name} did not shut down cleanly: {status}").into())
     }
 
+    pub fn check_running(&mut self) -> Result {
+        match self.program()?.ended()? {
+            Some(status) => Err(format!("{} exited unexpectedly: {status}", self.name()).into()),
+            None => Ok(()),
+        }
+    }
+
     /// Checks that the process is running and that its memory is flat. Returns the growth in KiB.
     pub fn check(&mut self) -> Result<u64> {
-        if let Some(status) = self.program()?.ended()? {
-            return Err(format!("{} exited unexpectedly: {status}", self.name()).into());
-        }
+        self.check_running()?;
         if self.started.elapsed() >= WARM_UP {
             let size = self.program()?.status_field("RssAnon");
             self.memory.push(size.ok_or("the process status has no RssAnon")?.parse()?);

@@ -8,7 +8,8 @@ use troupe_cluster::{Client, Cluster, Operation, Proxy};
 use troupe_killed::storage::{Storage, Store};
 
 use crate::{
-    Args, MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, output_topic, share, state,
+    Args, MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, kills, output_topic,
+    share, state,
 };
 
 pub const PARTITIONS: usize = 8;
@@ -44,6 +45,7 @@ pub struct Servers {
     pub zookeeper_links: Vec<Vec<Proxy>>,
     mode: Mode,
     exactly_once: bool,
+    only_kills: bool,
 }
 
 impl Servers {
@@ -78,11 +80,36 @@ impl Servers {
         let links =
             |_| cluster.ensemble().servers().iter().map(|it| Ok(Proxy::start(it.connect())?)).collect();
         let zookeeper_links = (0..MEMBERS).map(links).collect::<Result<_>>()?;
-        let servers = Self { cluster, groups, zookeeper_links, mode, exactly_once: args.exactly_once };
+        let servers = Self {
+            cluster,
+            groups,
+            zookeeper_links,
+            mode,
+            exactly_once: args.exactly_once,
+            only_kills: false,
+        };
         (0..MEMBERS)
             .flat_map(|member| servers.broker_links(member))
             .for_each(|link| link.set_latency(LATENCY));
         Ok(servers)
+    }
+
+    /// Starts one broker without proxies, for a group with each kind of offset storage.
+    pub fn start_for_kills(args: &Args) -> Result<Self> {
+        // a busy machine must not make the broker lose its session
+        let builder =
+            Cluster::like_shared(args.kafka()).broker_property("zookeeper.session.timeout.ms", "40000");
+        let cluster = builder.start()?;
+        cluster.create_topic(TOPIC, PARTITIONS.try_into()?, 1)?;
+
+        let mode = args.coordination;
+        let groups = groups_of(mode).iter().map(|&(name, storage, _)| Group {
+            name: name.into(),
+            storage,
+            settings: "",
+        });
+        let groups = groups.collect();
+        Ok(Self { cluster, groups, zookeeper_links: Vec::new(), mode, exactly_once: false, only_kills: true })
     }
 
     /// A client that uses a member's links, and so reaches a broker that is cut off from its peers.
@@ -121,6 +148,20 @@ impl Servers {
 
     /// A member's properties for each group.
     pub fn properties(&self, member: usize, coordination: &str) -> impl Iterator<Item = String> {
+        let common = if self.only_kills {
+            kills::properties(&self.cluster)
+        } else {
+            self.common_properties(member, coordination)
+        };
+        self.groups.iter().map(move |Group { name, storage, settings }| {
+            let storage =
+                if coordination == "zookeeper" { storage.properties().join(" ") } else { String::new() };
+            let settings = settings.replace('#', &member.to_string());
+            format!("group.id={name} {common} {storage} {settings}").replace(' ', "\n")
+        })
+    }
+
+    fn common_properties(&self, member: usize, coordination: &str) -> String {
         let session = SESSION.as_millis();
         let mut common = format!(
             "troupe.coordination={coordination} bootstrap.servers={} \
@@ -148,12 +189,7 @@ impl Servers {
             let timeout = TRANSACTION_TIMEOUT.as_millis();
             common += &format!(" troupe.exactly.once=true transaction.timeout.ms={timeout}");
         }
-        self.groups.iter().map(move |Group { name, storage, settings }| {
-            let storage =
-                if coordination == "zookeeper" { storage.properties().join(" ") } else { String::new() };
-            let settings = settings.replace('#', &member.to_string());
-            format!("group.id={name} {common} {storage} {settings}").replace(' ', "\n")
-        })
+        common
     }
 
     /// Checks that each partition has all replicas in sync and its preferred leader. Only then does the next fault hit

@@ -75,7 +75,7 @@ pub fn finish(world: &World<'_>) -> Result {
     };
     let outputs: Vec<_> = groups.iter().map(read).collect::<Result<_>>()?;
     for ((group, outputs), (_, audit)) in groups.iter().zip(outputs).zip(&*lock(&world.audits)) {
-        let (commits, lower) = check_stores(world, group, &outputs, &zookeeper, &kafka)?;
+        let (commits, lower) = check_stores(world, group, Some(&outputs), &zookeeper, &kafka)?;
         println!(
             "{}: {} records, {} repeated, {} reported as skipped; {} hand-overs, {} with a delivery in flight; {} panics; \
              {commits} commits, {lower} lower without a fence; {} outputs, {} repeated",
@@ -106,11 +106,26 @@ pub fn finish(world: &World<'_>) -> Result {
     Ok(())
 }
 
+/// Audits the offset stores after a run that only kills, whose members have stopped.
+pub fn finish_kills(world: &World<'_>) -> Result {
+    world.outcome()?;
+    let (cluster, groups) = (&world.servers.cluster, &world.servers.groups);
+    let (zookeeper, kafka) = (Store::ZooKeeper.commits(cluster)?, Store::Kafka.commits(cluster)?);
+
+    for (group, (_, audit)) in groups.iter().zip(&*lock(&world.audits)) {
+        let (commits, _) = check_stores(world, group, None, &zookeeper, &kafka)?;
+        let (distinct, repeated) = (audit.records.distinct(), audit.records.repeated());
+        println!("{}: {distinct} records, {repeated} repeated; {commits} commits", group.name);
+    }
+    println!("PASSED: no silent skip, no commit went backwards, and only uncommitted records were repeated");
+    Ok(())
+}
+
 /// Returns the number of a group's commits, and of those that lowered an offset where the guarantees allow it.
 fn check_stores(
     world: &World<'_>,
     group: &Group,
-    outputs: &Outputs,
+    outputs: Option<&Outputs>,
     zookeeper: &Commits,
     kafka: &Commits,
 ) -> Result<(usize, usize)> {
@@ -122,18 +137,23 @@ fn check_stores(
         for &store in group.storage.stores() {
             let (commits, fenced) = match store {
                 Store::ZooKeeper => (zookeeper, Fenced::ExceptCopies(&tally.with_outsiders, kafka)),
-                Store::Kafka if mode.uses_zookeeper() => (kafka, Fenced::During(&tally.on_brokers)),
+                // without other faults than kills, no former owner can commit late
+                Store::Kafka if mode.uses_zookeeper() && !world.args.only_kills() => {
+                    (kafka, Fenced::During(&tally.on_brokers))
+                }
                 Store::Kafka => (kafka, Fenced::Always),
             };
             let place = format!("group {}, partition {partition}, in {store:?}", group.name);
             for part in commits.split(|it| tally.rewritten.iter().any(|period| period.contains(&it.at))) {
                 lower += check_commits(part, fenced).map_err(|why| format!("{place}: {why}"))?;
             }
-            for (era, inputs) in &tally.eras {
-                let commits = commits.iter().filter(|it| era.contains(&it.at));
-                outputs
-                    .check(&inputs[&group.name], partition, commits)
-                    .map_err(|why| format!("{place}: {why}"))?;
+            if let Some(outputs) = outputs {
+                for (era, inputs) in &tally.eras {
+                    let commits = commits.iter().filter(|it| era.contains(&it.at));
+                    outputs
+                        .check(&inputs[&group.name], partition, commits)
+                        .map_err(|why| format!("{place}: {why}"))?;
+                }
             }
             count += commits.len();
             // a moving group may end with members that do not write to ZooKeeper

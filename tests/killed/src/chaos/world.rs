@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
-use troupe_cluster::{Client, ProduceRecord};
+use troupe_cluster::{Client, PATIENCE, ProduceRecord};
 use troupe_killed::audit::Audit;
 use troupe_killed::journal::Reader;
 
@@ -39,10 +39,10 @@ pub struct World<'a> {
 
 impl<'a> World<'a> {
     pub fn start(args: &'a Args, folder: &'a Path) -> Result<Self> {
-        let servers = Servers::start(args)?;
+        let servers = if args.only_kills() { Servers::start_for_kills(args)? } else { Servers::start(args)? };
         let journals = servers.groups.iter().map(|group| folder.join(format!("{}.journal", group.name)));
         let audits = journals.map(|path| Ok((Reader::create(&path)?, Audit::default())));
-        let world = Self {
+        Ok(Self {
             args,
             folder,
             members: std::array::from_fn(|index| Mutex::new(Slot::new(index, args.coordination))),
@@ -53,11 +53,7 @@ impl<'a> World<'a> {
             tally: Mutex::default(),
             is_over: AtomicBool::new(false),
             failure: OnceLock::new(),
-        };
-        world.members.iter().try_for_each(|member| lock(member).start(&world))?;
-        // no record precedes the first positions, so none is exempt
-        world.wait("the first positions", || world.servers.check_positions())?;
-        Ok(world)
+        })
     }
 
     /// Runs one thread's part. When it returns, the other parts end too.
@@ -91,16 +87,31 @@ impl<'a> World<'a> {
     }
 
     /// Polls until `poll` succeeds, for at most [`RECOVERY`].
-    pub fn wait<T>(&self, what: &str, mut poll: impl FnMut() -> Result<T>) -> Result<T> {
-        let end = Instant::now() + RECOVERY;
+    pub fn wait<T>(&self, what: &str, poll: impl FnMut() -> Result<T>) -> Result<T> {
+        self.poll(what, POLL, RECOVERY, poll)
+    }
+
+    /// Polls so often that a kill can land inside a commit, for at most [`PATIENCE`].
+    pub fn wait_promptly(&self, what: &str, poll: impl FnMut() -> Result) -> Result {
+        self.poll(what, Duration::from_millis(1), PATIENCE, poll)
+    }
+
+    fn poll<T>(
+        &self,
+        what: &str,
+        pause: Duration,
+        limit: Duration,
+        mut poll: impl FnMut() -> Result<T>,
+    ) -> Result<T> {
+        let end = Instant::now() + limit;
         loop {
             self.outcome()?;
             match poll() {
                 Ok(value) => return Ok(value),
                 Err(why) if Instant::now() > end => {
-                    return Err(format!("waited {RECOVERY:?} for {what}: {why}").into());
+                    return Err(format!("waited {limit:?} for {what}: {why}").into());
                 }
-                Err(_) => std::thread::sleep(POLL),
+                Err(_) => std::thread::sleep(pause),
             }
         }
     }
