@@ -3,6 +3,8 @@
 //! A test of every way loops over [`Way::ALL`], and one of every kind of group over [`Group::ALL`]. It leaves
 //! cases out by a property, or by a `match` without a wildcard. A new variant then either meets the test or
 //! does not compile. A [`Consumer`] runs the test's own function as the handler, in any way.
+//!
+//! An application that stores offsets itself keeps them in a [`Ledger`], and can load them in a [`Listener`].
 #![deny(missing_docs, clippy::wildcard_enum_match_arm)]
 
 /// Declares an enum together with `ALL`, so that the list cannot miss a variant.
@@ -23,6 +25,8 @@ macro_rules! listed_enum {
 
 mod consumer;
 mod group;
+mod ledger;
+mod listener;
 mod way;
 mod worker;
 
@@ -30,6 +34,8 @@ use kafka_troupe::testkit::TestCluster;
 
 pub use consumer::{Consumer, supervised};
 pub use group::{Group, ZooKeeperSetup};
+pub use ledger::{Ledger, next_offsets};
+pub use listener::Listener;
 pub use way::{CHANGELOG, Concurrency, Method, Way};
 pub use worker::Work;
 

@@ -2,45 +2,22 @@
 //! rejected total.
 
 use actix::prelude::*;
-use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
+use kafka_troupe::messages::BeforeStartingPartitions;
 use kafka_troupe::{
     FailurePolicy, Flush, HandlerError, HandlerResult, Output, PartitionClaim, Subscription, Then,
     TopicPartition,
 };
-use rusqlite::Connection;
 use tokio::sync::watch;
+use troupe_ways::{Ledger, Listener};
 
 use super::*;
 
 const EXACTLY_ONCE: &str = "troupe.exactly.once=true";
 
-/// Rows in SQLite. The highest row says where the partition continues.
-#[derive(Clone)]
-struct Database(Arc<Mutex<Connection>>);
+type Database = Arc<Mutex<Ledger>>;
 
-impl Database {
-    fn new() -> Self {
-        let connection = Connection::open_in_memory().unwrap();
-        connection.execute_batch("create table rows (position integer)").unwrap();
-        Self(Arc::new(Mutex::new(connection)))
-    }
-
-    fn number(&self, query: &str) -> i64 {
-        self.0.lock().unwrap().query_row(query, (), |row| row.get(0)).unwrap()
-    }
-
-    fn rows(&self) -> i64 {
-        self.number("select count(*) from rows")
-    }
-
-    fn next_offset(&self) -> i64 {
-        self.number("select coalesce(max(position) + 1, 0) from rows")
-    }
-
-    fn insert(&self, offset: i64) -> HandlerResult {
-        self.0.lock().unwrap().execute("insert into rows values (?)", [offset])?;
-        Ok(())
-    }
+fn rows(database: &Database) -> usize {
+    database.lock().unwrap().rows.len()
 }
 
 fn read_committed(group: &Group<'_>, topic: &str) -> Vec<JavaRecord> {
@@ -50,24 +27,25 @@ fn read_committed(group: &Group<'_>, topic: &str) -> Vec<JavaRecord> {
 /// The letter cannot be written before the restart, because its topic is missing.
 fn assert_restart_loses_no_letter(name: &str, settings: &[&str]) {
     let group = Group::shared(V3_9_1, name, 1).on_brokers(settings).with_records(30);
-    let (database, dead) = (Database::new(), format!("{name}-dead"));
+    let (database, dead) = (Database::default(), format!("{name}-dead"));
 
     let start = |member: &str| {
         let database = database.clone();
         let policy = FailurePolicy::retry(0).then(Then::DeadLetter(dead.as_str().into()));
         let topic = Subscription::topic(&*group.topic).on_failure(policy);
-        let storing = topic.handle_async(async move |record| match record.offset() {
-            offset if offset < database.next_offset() => Ok(()),
+        let validate = |record: &Record| match record.offset() {
             10 => Err(HandlerError::permanent("a bad record")),
-            offset => database.insert(offset),
-        });
+            _ => Ok(()),
+        };
+        let storing =
+            topic.handle_async(async move |record| database.lock().unwrap().store(&[record], &validate));
         let builder = group.builder(member, &[]);
         let builder = if settings.contains(&EXACTLY_ONCE) { builder.stores_offsets() } else { builder };
         builder.subscription(storing).started()
     };
 
     let first = start("first");
-    let is_blocked = |health: &String| health.contains("offset 10") || database.rows() > 10;
+    let is_blocked = |health: &String| health.contains("offset 10") || rows(&database) > 10;
     until_value("the letter is late", || format!("{:?}", first.health().wait()), is_blocked);
     first.leave();
 
@@ -75,7 +53,7 @@ fn assert_restart_loses_no_letter(name: &str, settings: &[&str]) {
     let second = start("second");
     group.wait_for_ends(Group::in_kafka);
     second.leave();
-    assert_eq!((database.rows(), read_committed(&group, &dead).len()), (29, 1));
+    assert_eq!((rows(&database), read_committed(&group, &dead).len()), (29, 1));
 }
 
 #[test]
@@ -89,68 +67,54 @@ fn a_restart_loses_no_letter_of_a_handler_that_stores_offsets_beside_transaction
 }
 
 /// Seeks to the database's offset, once the database is up.
-struct Seeking {
-    database: Database,
-    is_up: watch::Receiver<bool>,
-}
+fn seeking(database: Database, is_up: watch::Receiver<bool>) -> Listener {
+    let seek = move |starting: BeforeStartingPartitions| {
+        let (database, mut is_up) = (database.clone(), is_up.clone());
 
-impl Actor for Seeking {
-    type Context = Context<Self>;
-}
-
-impl Handler<BeforeStartingPartitions> for Seeking {
-    type Result = ResponseFuture<()>;
-
-    fn handle(&mut self, start: BeforeStartingPartitions, _: &mut Context<Self>) -> Self::Result {
-        let (database, mut is_up) = (self.database.clone(), self.is_up.clone());
-
-        Box::pin(async move {
+        Response::fut(async move {
             is_up.wait_for(|is_up| *is_up).await.unwrap();
-            let seek = |partition: &TopicPartition| start.seek(partition, database.next_offset()).unwrap();
-            start.partitions.keys().for_each(seek);
+            for (partition, offset) in database.lock().unwrap().start_offsets(&starting.partitions) {
+                starting.seek(&partition, offset).unwrap();
+            }
         })
-    }
-}
+    };
 
-impl Handler<BeforeReleasingPartitions> for Seeking {
-    type Result = ();
-
-    fn handle(&mut self, _: BeforeReleasingPartitions, _: &mut Context<Self>) {}
-}
-
-impl Handler<OwnershipLost> for Seeking {
-    type Result = ();
-
-    fn handle(&mut self, _: OwnershipLost, _: &mut Context<Self>) {}
+    Listener { starting: Box::new(seek), ..Listener::default() }
 }
 
 #[test]
 fn a_listener_that_outlasts_its_timeout_loses_no_row() {
     let settings = ["enable.auto.commit=false", "auto.offset.reset=latest"];
     let group = Group::shared(V3_9_1, "late-listener", 1).on_brokers(&settings).with_records(400);
-    let database = Database::new();
-    (0..200).for_each(|offset| database.insert(offset).unwrap());
+    let (database, partition) = (Database::default(), TopicPartition::new(&*group.topic, 0));
+    database.lock().unwrap().next_offsets.insert(partition.clone(), 200);
 
     let (repair, is_up) = watch::channel(false);
-    let seeking = Seeking { database: database.clone(), is_up };
-    let listener = Seeking::start_in_arbiter(async { System::current() }.wait().arbiter(), |_| seeking);
-    let rows = database.clone();
-    let storing =
-        Subscription::topic(&*group.topic).handle_async(async move |record| rows.insert(record.offset()));
+    let (loading, writing) = (database.clone(), database.clone());
+    let system = async { System::current() }.wait();
+    let listener = Listener::start_in_arbiter(system.arbiter(), |_| seeking(loading, is_up));
+
+    // it ignores no repeat, so a start before the stored offset shows too
+    let storing = Subscription::topic(&*group.topic).handle_async(async move |record| {
+        let (mut ledger, records) = (writing.lock().unwrap(), [record]);
+        ledger.insert(&records);
+        ledger.advance(&records);
+        HandlerResult::Ok(())
+    });
     let builder = group.builder("m", &[]).rebalance_listener(listener).subscription(storing);
     let member = builder.rebalance_listener_timeout(Duration::from_secs(1)).started();
 
     let health = || format!("{:?}", member.health().wait());
     until_value("the wait is reported", health, |health: &String| health.contains("has not finished"));
-    assert_contains(&health(), &["Failing", "Seeking"]);
+    assert_contains(&health(), &["Failing", "Listener"]);
 
     let status = member.wait_for("the partition is claimed", |status| !status.partitions.is_empty());
     assert_eq!(status.partitions[0].fetched, -1, "the partition has started without the listener");
 
     repair.send_replace(true);
-    until("all rows", || database.next_offset() == 400);
+    until("all rows", || database.lock().unwrap().next_offsets[&partition] == 400);
     member.leave();
-    assert_eq!(database.rows(), 400);
+    assert_eq!(rows(&database), 200);
 }
 
 /// Emits a count for each key at each flush.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use kafka_troupe_proto::TopicPartition;
+use kafka_troupe::RecordId;
 use tokio::time::Instant;
+use troupe_ways::Ledger;
 
 use super::input::Input;
 
@@ -18,20 +19,11 @@ pub struct Store {
 #[derive(Default)]
 pub struct Tables {
     /// Results with a unique key.
-    pub rows: BTreeMap<RowKey, Input>,
+    pub rows: BTreeMap<RecordId, Input>,
     /// Results without a key, like the amounts that are added to a balance. A repeat counts twice.
-    pub ledger: Vec<Input>,
-    /// The next offset to apply to the ledger.
-    pub positions: BTreeMap<TopicPartition, i64>,
+    pub ledger: Ledger,
     /// The state of each partition's actor.
     pub snapshots: BTreeMap<i32, Snapshot>,
-}
-
-/// The `id()` of a record.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RowKey {
-    pub partition: TopicPartition,
-    pub offset: i64,
 }
 
 #[derive(Clone, Default)]
@@ -65,14 +57,10 @@ impl Store {
 }
 
 impl Tables {
-    /// The next offset to apply, which is 0 in a new partition.
-    pub fn position(&self, partition: &TopicPartition) -> i64 {
-        self.positions.get(partition).copied().unwrap_or(0)
-    }
-
     /// The input of each result in any table.
     pub fn results(&self) -> Vec<Input> {
+        let applied = self.ledger.rows.iter().filter_map(|row| Input::parse(row));
         let counted = self.snapshots.values().flat_map(|snapshot| &snapshot.counted);
-        self.rows.values().chain(&self.ledger).chain(counted).copied().collect()
+        self.rows.values().chain(counted).copied().chain(applied).collect()
     }
 }

@@ -67,7 +67,7 @@ impl Handler<Record<u64>> for Ledger {
     type Result = ResponseFuture<HandlerResult>;
 
     fn handle(&mut self, record: Record<u64>, ctx: &mut Context<Self>) -> Self::Result {
-        let row = Row::new(&record.id(), *record.decoded());
+        let row = Row { key: record.id(), order: *record.decoded() };
         let database = self.database.clone();
 
         match self.kind {

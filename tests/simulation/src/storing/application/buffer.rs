@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_actors::consumer_system::Subscribed;
-use kafka_troupe_actors::rebalance_listener::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost,
-};
+use kafka_troupe_actors::rebalance_listener::BeforeReleasingPartitions;
 use kafka_troupe_actors::{HandlerResult, Record, Subscription};
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::{sleep, timeout};
+use troupe_ways::{Listener, next_offsets};
 
 use super::process::Process;
-use super::sink::{next_offsets, upsert};
+use super::sink::upsert;
 
 pub const FLUSH_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -28,8 +27,13 @@ pub struct Buffer {
 }
 
 impl Buffer {
-    pub fn new(process: &Arc<Process>) -> Self {
-        Self { process: Arc::clone(process), records: Arc::default(), stored_offsets: Arc::default() }
+    /// Creates a buffer, and starts the timer that flushes it.
+    pub fn start(process: &Arc<Process>) -> Self {
+        let buffer =
+            Self { process: Arc::clone(process), records: Arc::default(), stored_offsets: Arc::default() };
+
+        actix::spawn(buffer.clone().flush_regularly());
+        buffer
     }
 
     pub fn subscribe(&self, orders: Subscription) -> Subscribed {
@@ -53,6 +57,32 @@ impl Buffer {
         self.flush().await.inspect_err(|_| self.process.scene.count("failures of on_revoked"))
     }
 
+    /// The listener loads nothing, because a partition starts at its committed offset. It leaves the records
+    /// of a lost partition in the buffer, because their rows can be written twice.
+    pub fn start_listener(self) -> Addr<Listener> {
+        let flush = move |releasing| Response::fut(self.clone().flush_in_time(releasing));
+        Listener { releasing: Box::new(flush), ..Listener::default() }.start()
+    }
+
+    async fn flush_in_time(self, releasing: BeforeReleasingPartitions) {
+        let outcome = timeout(releasing.answer_within / 2, self.flush()).await;
+        if matches!(outcome, Ok(Ok(()))) {
+            self.process.scene.count("flushes before a release");
+        } else {
+            self.process.scene.count("failed flushes");
+            releasing.fail("the buffer is not stored");
+        }
+    }
+
+    async fn flush_regularly(self) {
+        loop {
+            sleep(FLUSH_INTERVAL).await;
+            if self.flush().await.is_err() {
+                self.process.scene.count("failed flushes");
+            }
+        }
+    }
+
     /// Stores the buffered records, and commits all that are stored. Records stay in the buffer if the store fails.
     async fn flush(&self) -> HandlerResult {
         let mut stored_offsets = self.stored_offsets.lock().await;
@@ -68,54 +98,4 @@ impl Buffer {
         self.process.commit_offsets(stored_offsets.clone()).await;
         Ok(())
     }
-}
-
-impl Actor for Buffer {
-    type Context = Context<Self>;
-
-    fn started(&mut self, ctx: &mut Context<Self>) {
-        let buffer = self.clone();
-        let flush_regularly = async move {
-            loop {
-                sleep(FLUSH_INTERVAL).await;
-                if buffer.flush().await.is_err() {
-                    buffer.process.scene.count("failed flushes");
-                }
-            }
-        };
-
-        ctx.spawn(flush_regularly.into_actor(self));
-    }
-}
-
-impl Handler<BeforeReleasingPartitions> for Buffer {
-    type Result = ResponseFuture<()>;
-
-    fn handle(&mut self, releasing: BeforeReleasingPartitions, _: &mut Context<Self>) -> Self::Result {
-        let buffer = self.clone();
-
-        Box::pin(async move {
-            let outcome = timeout(releasing.answer_within / 2, buffer.flush()).await;
-            if matches!(outcome, Ok(Ok(()))) {
-                buffer.process.scene.count("flushes before a release");
-            } else {
-                buffer.process.scene.count("failed flushes");
-                releasing.fail("the buffer is not stored");
-            }
-        })
-    }
-}
-
-/// A partition starts at its committed offset, so there is nothing to load.
-impl Handler<BeforeStartingPartitions> for Buffer {
-    type Result = ();
-
-    fn handle(&mut self, _: BeforeStartingPartitions, _: &mut Context<Self>) {}
-}
-
-/// The records of a lost partition stay in the buffer, because their rows can be written twice.
-impl Handler<OwnershipLost> for Buffer {
-    type Result = ();
-
-    fn handle(&mut self, _: OwnershipLost, _: &mut Context<Self>) {}
 }

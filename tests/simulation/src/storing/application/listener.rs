@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_actors::HandlerError;
-use kafka_troupe_actors::rebalance_listener::{
-    AssignedPartitions, BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost,
-};
+use kafka_troupe_actors::rebalance_listener::{AssignedPartitions, BeforeStartingPartitions};
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::{Instant, sleep};
+use troupe_ways::Listener;
 
 use super::process::Process;
 use crate::INJECTED_PANIC;
@@ -18,39 +17,26 @@ use crate::storing::plan::Feature;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub struct SeekingListener {
-    process: Arc<Process>,
+/// The handler stores every result at once, so the listener has nothing to flush.
+pub fn start_seeking(process: &Arc<Process>) -> Addr<Listener> {
+    let process = Arc::clone(process);
+    let seek = move |starting| {
+        die_sometimes(&process);
+        Response::fut(seek_to_stored_offsets(Arc::clone(&process), starting))
+    };
+
+    Listener { starting: Box::new(seek), ..Listener::default() }.start()
 }
 
-impl SeekingListener {
-    pub fn new(process: &Arc<Process>) -> Self {
-        Self { process: Arc::clone(process) }
-    }
-}
+/// A panic in the listener's handler closes its mailbox and so ends the member, unlike one in its future.
+fn die_sometimes(process: &Process) {
+    let scene = &process.scene;
+    let may_exit = scene.journal().has_had_fault;
 
-impl Actor for SeekingListener {
-    type Context = Context<Self>;
-}
-
-impl Handler<BeforeStartingPartitions> for SeekingListener {
-    type Result = ResponseFuture<()>;
-
-    fn handle(&mut self, starting: BeforeStartingPartitions, _: &mut Context<Self>) -> Self::Result {
-        let process = Arc::clone(&self.process);
-        let scene = &process.scene;
-
-        // a panic here closes the mailbox and so ends the member, which one in the future does not
-        let may_exit = scene.journal().has_had_fault;
-        if may_exit && scene.strikes(Feature::PanickingListener, 3, &process.chance) {
-            scene.count("dead listeners");
-            scene.journal().departing.insert(process.name().to_owned());
-            panic!("{INJECTED_PANIC}");
-        }
-
-        Box::pin(async move {
-            panic_sometimes(&process);
-            seek_to_stored_offsets(process, starting).await;
-        })
+    if may_exit && scene.strikes(Feature::PanickingListener, 3, &process.chance) {
+        scene.count("dead listeners");
+        scene.journal().departing.insert(process.name().to_owned());
+        panic!("{INJECTED_PANIC}");
     }
 }
 
@@ -77,14 +63,9 @@ pub async fn stored_offsets(
     }
     panic_sometimes(process);
 
-    let positions = process.transact("load", |tables| tables.positions.clone()).await;
-    let positions = positions.inspect_err(|_| scene.count("failures of on_assigned"))?;
-
-    let mut offsets = BTreeMap::new();
-    for partition in assigned.partitions.into_keys() {
-        let offset = positions.get(&partition).copied().unwrap_or(0);
-        offsets.insert(partition, offset);
-    }
+    let offsets =
+        process.transact("load", move |tables| tables.ledger.start_offsets(&assigned.partitions)).await;
+    let offsets = offsets.inspect_err(|_| scene.count("failures of on_assigned"))?;
 
     scene.count("start offsets of on_assigned");
     scene.trace.log(format_args!("on_assigned of {} returns {offsets:?}", process.name()));
@@ -94,11 +75,13 @@ pub async fn stored_offsets(
 /// Asks the store until it answers.
 async fn seek_to_stored_offsets(process: Arc<Process>, starting: BeforeStartingPartitions) {
     let scene = &process.scene;
+    panic_sometimes(&process);
     let asked_at = Instant::now();
 
-    let positions = loop {
-        match process.transact("load", |tables| tables.positions.clone()).await {
-            Ok(positions) => break positions,
+    let offsets = loop {
+        let partitions = starting.partitions.clone();
+        match process.transact("load", move |tables| tables.ledger.start_offsets(&partitions)).await {
+            Ok(offsets) => break offsets,
             Err(_) => sleep(RETRY_DELAY).await,
         }
     };
@@ -106,28 +89,13 @@ async fn seek_to_stored_offsets(process: Arc<Process>, starting: BeforeStartingP
         scene.count("late listeners");
     }
 
-    for partition in starting.partitions.keys() {
-        let offset = positions.get(partition).copied().unwrap_or(0);
-
+    for (partition, offset) in offsets {
         // the seek is refused if the partition has moved on
-        let outcome = starting.seek(partition, offset);
+        let outcome = starting.seek(&partition, offset);
         scene.count(if outcome.is_ok() { "seeks of listeners" } else { "refused seeks" });
         scene.trace.log(format_args!(
             "the listener of {} seeks {partition} to {offset}: {outcome:?}",
             process.name()
         ));
     }
-}
-
-/// The handler has stored every result already, so there is nothing to flush.
-impl Handler<BeforeReleasingPartitions> for SeekingListener {
-    type Result = ();
-
-    fn handle(&mut self, _: BeforeReleasingPartitions, _: &mut Context<Self>) {}
-}
-
-impl Handler<OwnershipLost> for SeekingListener {
-    type Result = ();
-
-    fn handle(&mut self, _: OwnershipLost, _: &mut Context<Self>) {}
 }

@@ -13,7 +13,6 @@ mod windows;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::Actor as _;
 use kafka_troupe::testkit::Run;
 use kafka_troupe_actors::Subscription;
 use kafka_troupe_actors::consumer_system::Builder;
@@ -27,7 +26,7 @@ use super::plan::{Feature, Plan, Recipe};
 use super::scene::Scene;
 use crate::GROUP;
 use buffer::Buffer;
-use listener::{SeekingListener, stored_offsets};
+use listener::{start_seeking, stored_offsets};
 pub use process::Process;
 
 /// Longer than a slow request to the store, and shorter than most outages.
@@ -82,20 +81,18 @@ fn subscribe(builder: Builder, process: &Arc<Process>) -> Builder {
             builder.subscription(sink::subscribe(process, orders))
         }
         Recipe::SeekingListener => {
-            let listener = SeekingListener::new(process).start();
+            let listener = start_seeking(process);
             builder.subscription(sink::subscribe(process, orders)).rebalance_listener(listener)
         }
         Recipe::Buffer if plan.has(Feature::Closures) => {
-            let buffer = Buffer::new(process);
-            // the actor only flushes by its timer
-            buffer.clone().start();
+            let buffer = Buffer::start(process);
             builder
                 .subscription(buffer.subscribe(orders))
                 .on_revoked(async move |_| buffer.flush_before_release().await)
         }
         Recipe::Buffer => {
-            let buffer = Buffer::new(process);
-            builder.subscription(buffer.subscribe(orders)).rebalance_listener(buffer.start())
+            let buffer = Buffer::start(process);
+            builder.subscription(buffer.subscribe(orders)).rebalance_listener(buffer.start_listener())
         }
         Recipe::Snapshots => builder.subscription(snapshots::subscribe(process, orders)),
         Recipe::Windows => builder.subscription(windows::subscribe(process, orders)),

@@ -1,18 +1,16 @@
 //! Closures that write each record to the store before they return, under a unique key or with its offset.
 
-use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
 use kafka_troupe_actors::consumer_system::Subscribed;
 use kafka_troupe_actors::{HandlerError, HandlerResult, Record, Subscription};
-use kafka_troupe_proto::{Gather, InFlight, TopicPartition};
-use troupe_ways::Way;
+use kafka_troupe_proto::{Gather, InFlight};
+use troupe_ways::{Ledger, Way, next_offsets};
 
 use super::process::Process;
 use crate::storing::input::Input;
 use crate::storing::plan::{Commits, Recipe};
-use crate::storing::store::{RowKey, Tables};
 
 /// The most records of a batch, and the most calls in flight.
 const WIDTH: usize = 4;
@@ -73,18 +71,14 @@ async fn commit_batch(process: &Process, records: &[Record]) {
     }
 }
 
-/// The offset after the last of these records in each partition.
-pub fn next_offsets(records: &[Record]) -> BTreeMap<TopicPartition, i64> {
-    records.iter().map(|record| (partition_of(record), record.offset() + 1)).collect()
-}
-
 /// Stores the results of these records in one transaction, and emits them if the plan says so.
 async fn write(process: &Arc<Process>, records: &[Record]) -> HandlerResult {
     if process.scene.plan.recipe != Recipe::UniqueKey {
         let applying = Arc::clone(process);
         let records = records.to_vec();
-        let with_result =
-            process.transact("apply", move |tables| apply_new_records(&applying, tables, records)).await??;
+        let with_result = process
+            .transact("apply", move |tables| apply_new_records(&applying, &mut tables.ledger, records))
+            .await??;
 
         return with_result.iter().try_for_each(|record| process.emit(record));
     }
@@ -99,46 +93,21 @@ async fn write(process: &Arc<Process>, records: &[Record]) -> HandlerResult {
 
 /// Writes a row for each record. A repeat overwrites its own row, even if it comes from the retry topic.
 pub async fn upsert(process: &Process, records: &[Record]) -> HandlerResult {
-    let mut rows = Vec::new();
-    for record in records {
-        let id = record.id();
-        let key = RowKey { partition: TopicPartition::new(id.topic(), id.partition()), offset: id.offset() };
-        rows.push((key, Input::of(record)));
-    }
-
+    let rows = Vec::from_iter(records.iter().map(|record| (record.id(), Input::of(record))));
     process.transact("upsert", move |tables| tables.rows.extend(rows)).await
 }
 
-/// Adds the records to the ledger, except those before the stored position, which count as repeats.
-///
-/// For example, if offset 10 is bad and 11 is stored, the position is 12. Offset 10 is ignored from then on, so its dead
-/// letter must be stored before 11 is delivered.
-///
 /// Returns the records that have a result, from this delivery or an earlier one.
 fn apply_new_records(
     process: &Process,
-    tables: &mut Tables,
+    ledger: &mut Ledger,
     mut records: Vec<Record>,
 ) -> Result<Vec<Record>, HandlerError> {
-    let mut new_records = Vec::new();
-    for record in &records {
-        if record.offset() < tables.position(&partition_of(record)) {
-            process.scene.count("ignored repeats");
-        } else {
-            process.validate(record)?;
-            new_records.push(record);
-        }
+    if ledger.without_repeats(&records).len() < records.len() {
+        process.scene.count("ignored repeats");
     }
+    ledger.store(&records, &|record| process.validate(record))?;
 
-    for record in new_records {
-        tables.ledger.push(Input::of(record));
-        tables.positions.insert(partition_of(record), record.offset() + 1);
-    }
-
-    records.retain(|record| tables.ledger.contains(&Input::of(record)));
+    records.retain(|record| ledger.has_row(record));
     Ok(records)
-}
-
-fn partition_of(record: &Record) -> TopicPartition {
-    TopicPartition::new(record.topic(), record.partition())
 }

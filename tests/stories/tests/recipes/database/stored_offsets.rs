@@ -6,16 +6,16 @@ use std::time::Duration;
 use kafka_troupe::producer::{Outgoing, Output};
 use kafka_troupe::testkit::Run;
 use kafka_troupe::{
-    AssignedPartitions, FailurePolicy, Gather, Gathered, HandlerError, HandlerResult, Record, Subscription,
-    Then, TopicPartition,
+    AssignedPartitions, FailurePolicy, Gather, Gathered, HandlerError, HandlerResult, MarkError as _, Record,
+    Subscription, Then, TopicPartition,
 };
 use tokio::time::timeout;
 use troupe_stories::Connection;
-use troupe_ways::Group;
+use troupe_ways::{Group, Ledger};
 
 use crate::harness::{
     Damage, LETTERS, Mistake, OUTPUT, Recipe, Scene, TOPIC, Trigger, Variant, assert_at_least_once,
-    assert_exactly_once, mistake, orders_in, recipe,
+    assert_exactly_once, mistake, orders_in, recipe, rows_in,
 };
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,101 +31,71 @@ enum Sink {
     EmittingInTransactions,
 }
 
-#[derive(Clone, Default)]
-struct Position {
-    next_offset: i64,
-    owner: String,
+/// The rows stay locked from the check of the lease to the commit, so both are one step.
+async fn claim(
+    database: &Connection<Ledger>,
+    assigned: AssignedPartitions,
+) -> Result<BTreeMap<TopicPartition, i64>, HandlerError> {
+    let owner = database.process.name().to_owned();
+    database.transact("claim", move |ledger| ledger.claim(&owner, &assigned)).await?
 }
 
-type Positions = BTreeMap<i32, Position>;
-
-#[derive(Default)]
-struct Tables {
-    orders: Vec<u64>,
-    positions: Positions,
+fn validate(record: &Record) -> HandlerResult {
+    let order = record.text().parse::<u64>();
+    order.map(drop).map_err(|error| HandlerError::at(record, HandlerError::permanent(error)))
 }
 
 impl Sink {
-    /// The rows stay locked from the check of the lease to the commit, so both are one step.
-    async fn claim(
-        database: &Connection<Tables>,
-        assigned: AssignedPartitions,
-    ) -> anyhow::Result<Vec<(TopicPartition, i64)>> {
-        let owner = database.process.name().to_owned();
-
-        let claim = move |tables: &mut Tables| {
-            anyhow::ensure!(!assigned.is_fenced(), "the partitions may have a new owner");
-
-            let mut starts = Vec::new();
-            for key in assigned.partitions.into_keys().filter(|key| &*key.topic == TOPIC) {
-                let position = tables.positions.entry(key.partition).or_default();
-                position.owner.clone_from(&owner);
-                starts.push((key, position.next_offset));
-            }
-            Ok(starts)
-        };
-        database.transact("claim", claim).await?
-    }
-
     fn emits(self) -> bool {
         matches!(self, Self::Emitting | Self::EmittingInTransactions)
     }
 
     /// Emits for each record that has a row, whichever delivery has written it.
-    async fn emit(database: &Connection<Tables>, output: &Output, batch: &Gathered) -> HandlerResult {
-        let rows = database.transact("select", |tables| tables.orders.clone()).await;
-        let rows = rows.map_err(HandlerError::transient)?;
+    async fn emit(database: &Connection<Ledger>, output: &Output, batch: &Gathered) -> HandlerResult {
+        let mut records = batch.to_vec();
+        let select = move |ledger: &mut Ledger| {
+            records.retain(|record| ledger.has_row(record));
+            records
+        };
 
-        for record in batch {
-            if record.text().parse().is_ok_and(|order| rows.contains(&order)) {
-                output.emit(record, Outgoing::to(OUTPUT).value(record.value()))?;
-            }
+        for record in database.transact("select", select).await.transient()? {
+            output.emit(&record, Outgoing::to(OUTPUT).value(record.value()))?;
         }
         Ok(())
     }
 
-    async fn store(self, database: &Connection<Tables>, batch: &Gathered) -> HandlerResult {
+    async fn store(self, database: &Connection<Ledger>, batch: &Gathered) -> HandlerResult {
         let owner = database.process.name().to_owned();
         let records = batch.to_vec();
 
-        let store = move |tables: &mut Tables| self.write(tables, &owner, &records);
-        let positions = database.transact("store", store).await.map_err(HandlerError::transient)??;
+        let store = move |ledger: &mut Ledger| self.write(ledger, &owner, &records);
+        database.transact("store", store).await.transient()??;
 
         if self == Self::TwoTransactions {
-            let advance = database.transact("advance", move |tables| tables.positions.extend(positions));
-            advance.await.map_err(HandlerError::transient)?;
+            let records = batch.to_vec();
+            database.transact("advance", move |ledger| ledger.advance(&records)).await.transient()?;
         }
         Ok(())
     }
 
-    /// One transaction, which changes nothing if it fails. Returns the new positions of the records' partitions.
-    fn write(self, tables: &mut Tables, owner: &str, records: &[Record]) -> Result<Positions, HandlerError> {
-        let mut positions = Positions::new();
-        let mut orders = Vec::new();
+    /// One transaction, which changes nothing if it fails.
+    fn write(self, ledger: &mut Ledger, owner: &str, records: &[Record]) -> HandlerResult {
+        ledger.check_owner(owner, records)?;
 
-        for record in records {
-            let origin = record.origin();
-            let stored = tables.positions.get(&origin.partition).cloned().unwrap_or_default();
-
-            if stored.owner != owner {
-                return Err(HandlerError::transient("the database names another owner"));
+        match self {
+            Self::NotIgnoringRepeats => {
+                records.iter().try_for_each(validate)?;
+                ledger.insert(records);
+                ledger.advance(records);
             }
-
-            let position = positions.entry(origin.partition).or_insert(stored);
-            if origin.offset < position.next_offset && self != Self::NotIgnoringRepeats {
-                continue;
+            Self::TwoTransactions => {
+                let new_records = ledger.without_repeats(records);
+                new_records.iter().try_for_each(validate)?;
+                ledger.insert(&new_records);
             }
-
-            let order = record.text().parse();
-            orders.push(order.map_err(|error| HandlerError::at(record, HandlerError::permanent(error)))?);
-            position.next_offset = origin.offset + 1;
+            _ => ledger.store(records, &validate)?,
         }
-
-        tables.orders.extend::<Vec<u64>>(orders);
-        if self != Self::TwoTransactions {
-            tables.positions.extend(positions.clone());
-        }
-        Ok(positions)
+        Ok(())
     }
 
     fn subscription() -> Subscription {
@@ -137,9 +107,9 @@ impl Sink {
 
 impl Variant for Sink {
     async fn story(self, run: Run, group: Group) {
-        let scene = Scene::<Tables>::new(run, group);
+        let scene = Scene::<Ledger>::new(run, group);
         if self == Self::WithOffsetsOfDeletedTopic {
-            scene.store.tables().positions.insert(0, Position { next_offset: 1, owner: String::new() });
+            scene.store.tables().next_offsets.insert(TopicPartition::new(TOPIC, 0), 1);
         }
 
         let mut config = scene.config();
@@ -161,14 +131,12 @@ impl Variant for Sink {
             let gather = Gather::records(500).wait(Duration::from_millis(200));
             let builder = if self.emits() { builder.emits_for_repeats() } else { builder };
             builder
-                .on_assigned(async move |assigned| {
-                    timeout(CALL_TIMEOUT, Self::claim(&claiming, assigned)).await?
-                })
+                .on_assigned(async move |assigned| timeout(CALL_TIMEOUT, claim(&claiming, assigned)).await?)
                 .subscription(Self::subscription().handle_gathered_async(gather, store))
         });
 
         let sent = scene.finish_with_bad_records().await;
-        assert_exactly_once(&scene.store.tables().orders, &sent);
+        assert_exactly_once(&rows_in(&scene.store.tables()), &sent);
 
         if self == Self::EmittingInTransactions {
             assert_exactly_once(&orders_in(&scene.cluster, OUTPUT), &sent);

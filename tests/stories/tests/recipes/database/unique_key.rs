@@ -5,13 +5,15 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use kafka_troupe::testkit::{EffectError, Run};
-use kafka_troupe::{FailurePolicy, HandlerError, HandlerResult, InFlight, Record, Subscription, Then};
+use kafka_troupe::{
+    FailurePolicy, HandlerError, HandlerResult, InFlight, Record, RecordId, Subscription, Then,
+};
 use tokio::time::sleep;
 use troupe_stories::Connection;
 use troupe_ways::Group;
 
 use crate::harness::{
-    BACKOFF, Damage, Key, LETTERS, Mistake, RETRIES, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant,
+    BACKOFF, Damage, LETTERS, Mistake, RETRIES, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant,
     assert_exactly_once, mistake, recipe,
 };
 
@@ -74,11 +76,13 @@ impl Sink {
     async fn store(self, database: &Connection<Rows>, outages: &Outages, record: Record) -> HandlerResult {
         let order = record.text().parse().map_err(HandlerError::permanent)?;
 
-        let mut row = Row::new(&record.id(), order);
-        if self == Self::RetryTopicKeyedByOffset {
-            row.key =
-                Key { topic: record.topic().into(), partition: record.partition(), offset: record.offset() };
-        }
+        let key = match self {
+            Self::RetryTopicKeyedByOffset => {
+                RecordId::new(record.topic(), record.partition(), record.offset())
+            }
+            _ => record.id(),
+        };
+        let row = Row { key, order };
 
         let insert = move |table: &mut Rows| match self {
             Self::WithoutKey => table.append(row),
@@ -93,7 +97,7 @@ impl Variant for Sink {
     async fn story(self, run: Run, group: Group) {
         let scene = Scene::<Rows>::new(run, group);
         if self == Self::WithTableOfDeletedTopic {
-            let key = Key { topic: TOPIC.into(), partition: 0, offset: 0 };
+            let key = RecordId::new(TOPIC, 0, 0);
             scene.store.tables().insert(Row { key, order: 0 });
         }
         let old_rows = scene.store.tables().orders().len();

@@ -1,20 +1,20 @@
 //! failures.md, "Failures in a batch": a batch that is stored in one transaction.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::testkit::Simulation;
 use kafka_troupe::{
-    AssignedPartitions, FailurePolicy, Gather, Gathered, HandlerError, HandlerResult, MarkError as _, Record,
-    RecordBatch, Subscription, Then, TopicPartition,
+    AssignedPartitions, FailurePolicy, Gather, HandlerError, HandlerResult, MarkError as _, Record,
+    RecordBatch, Subscription, Then,
 };
 use troupe_stories::{Connection, Store, number};
-use troupe_ways::Group;
+use troupe_ways::{Group, Ledger};
 
 use crate::harness::{
     Damage, Mistake, Recipe, Trigger, assert_at_least_once, bad_numbers, good_numbers, letters_in, mistake,
-    recipe, some_orders, validate,
+    recipe, rows_in, some_orders, validate,
 };
 
 fn policy() -> FailurePolicy {
@@ -200,46 +200,28 @@ recipe! {
     }
 }
 
-/// The rows of a sink that stores its offsets with them.
-#[derive(Clone, Debug, Default)]
-struct RowsAndOffsets {
-    rows: Vec<u64>,
-    next_offsets: BTreeMap<i32, i64>,
-}
-
-impl RowsAndOffsets {
-    fn insert_new(&mut self, batch: &Gathered<u64>) {
-        for record in batch {
-            let next_offset = self.next_offsets.entry(record.partition()).or_default();
-            if record.offset() >= *next_offset {
-                self.rows.push(*record.decoded());
-                *next_offset = record.offset() + 1;
-            }
-        }
-    }
-}
-
 /// Each partition starts at its stored offset, so a letter that is lost would never be written again.
 fn undecodable(group: Group) -> Simulation {
     Simulation::new(async move |run| {
         let cluster = run.cluster(group.cluster(3).topic("orders", 2).topic("orders.dead", 1));
-        let store = Store::<RowsAndOffsets>::default();
+        let store = Store::<Ledger>::default();
 
         let shared = store.clone();
         run.members(2, cluster.config("billing"), move |builder, process| {
             let database = shared.through(process);
             let reading = database.clone();
             let load_offsets = async move |assigned: AssignedPartitions| {
-                let stored = reading.transact("load", |tables| tables.next_offsets.clone()).await?;
-                let start =
-                    |it: &TopicPartition| (it.clone(), stored.get(&it.partition).copied().unwrap_or(0));
-                anyhow::Ok(Vec::from_iter(assigned.partitions.keys().map(start)))
+                reading.transact("load", move |ledger| ledger.start_offsets(&assigned.partitions)).await
             };
 
             let decoder = |record: &Record| parse(record).map_err(HandlerError::into_error);
             let orders = Subscription::topic("orders").decoder(decoder).on_failure(policy());
             let orders = orders.handle_gathered_async(Gather::records(500), async move |batch| {
-                database.transact("insert", move |tables| tables.insert_new(&batch)).await.transient()
+                let records = Vec::from_iter(batch.iter().map(Record::undecoded));
+                database
+                    .transact("insert", move |ledger| ledger.store(&records, &|_| Ok(())))
+                    .await
+                    .transient()?
             });
             builder.stores_offsets().on_assigned(load_offsets).subscription(orders)
         });
@@ -247,7 +229,7 @@ fn undecodable(group: Group) -> Simulation {
         let sent = run.inputs("orders", some_orders());
         run.finish().await;
 
-        assert_at_least_once(&store.tables().rows, &good_numbers(&sent));
+        assert_at_least_once(&rows_in(&store.tables()), &good_numbers(&sent));
         assert_at_least_once(&letters_in(&cluster, "orders.dead"), &bad_numbers(&sent));
     })
 }

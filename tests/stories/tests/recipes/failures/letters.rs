@@ -1,15 +1,13 @@
 //! failures.md, "Waiting for a dead letter": a handler that stores its own offsets.
 
-use std::collections::BTreeMap;
-
 use kafka_troupe::testkit::Simulation;
-use kafka_troupe::{FailurePolicy, MarkError as _, Record, Subscription, Then};
+use kafka_troupe::{FailurePolicy, HandlerError, HandlerResult, MarkError as _, Record, Subscription, Then};
 use troupe_stories::{Store, number};
-use troupe_ways::Group;
+use troupe_ways::{Group, Ledger};
 
 use crate::harness::{
     Damage, Mistake, Recipe, Trigger, add_refused_writes, assert_at_least_once, assert_exactly_once,
-    bad_numbers, good_numbers, letters_in, mistake, recipe, some_orders, validate,
+    bad_numbers, good_numbers, letters_in, mistake, recipe, rows_in, some_orders, validate,
 };
 
 const DEFAULTS: &str = "";
@@ -22,30 +20,14 @@ enum Offsets {
     Undeclared,
 }
 
-#[derive(Default)]
-struct Tables {
-    rows: Vec<u64>,
-    next_offsets: BTreeMap<i32, i64>,
-}
-
-impl Tables {
-    /// Stores a record together with its offset, and ignores a repeat.
-    fn store(&mut self, record: &Record) -> anyhow::Result<()> {
-        let next_offset = self.next_offsets.entry(record.partition()).or_default();
-        if record.offset() < *next_offset {
-            return Ok(());
-        }
-
-        self.rows.push(validate(number(&record.text()))?);
-        *next_offset = record.offset() + 1;
-        Ok(())
-    }
+fn check(order: &Record) -> HandlerResult {
+    validate(number(&order.text())).map(drop).map_err(HandlerError::permanent)
 }
 
 fn storing(properties: &'static str, offsets: Offsets, group: Group) -> Simulation {
     Simulation::new(async move |run| {
         let cluster = run.cluster(group.cluster(3).topic("orders", 2).topic("orders.dead", 1));
-        let store = Store::<Tables>::default();
+        let store = Store::<Ledger>::default();
         add_refused_writes(&run, &cluster, "orders.dead");
 
         let shared = store.clone();
@@ -56,9 +38,10 @@ fn storing(properties: &'static str, offsets: Offsets, group: Group) -> Simulati
 
             builder.subscription(Subscription::topic("orders").on_failure(policy).handle_async(
                 async move |order| {
-                    let stored =
-                        database.transact("store", move |tables| tables.store(&order)).await.transient()?;
-                    stored.permanent()
+                    database
+                        .transact("store", move |ledger| ledger.store(&[order], &check))
+                        .await
+                        .transient()?
                 },
             ))
         });
@@ -66,7 +49,7 @@ fn storing(properties: &'static str, offsets: Offsets, group: Group) -> Simulati
         let sent = run.inputs("orders", some_orders());
         run.finish().await;
 
-        assert_exactly_once(&store.tables().rows, &good_numbers(&sent));
+        assert_exactly_once(&rows_in(&store.tables()), &good_numbers(&sent));
         assert_at_least_once(&letters_in(&cluster, "orders.dead"), &bad_numbers(&sent));
     })
 }

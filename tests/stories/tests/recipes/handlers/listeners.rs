@@ -1,11 +1,11 @@
 //! handlers.md, "Rebalances": a handler that only collects its records, and a listener that stores them.
 
 use actix::prelude::*;
-use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
+use kafka_troupe::messages::{BeforeReleasingPartitions, OwnershipLost};
 use kafka_troupe::testkit::Run;
 use kafka_troupe::{HandlerResult, Offsets, Subscription};
 use troupe_stories::{Connection, Store};
-use troupe_ways::Group;
+use troupe_ways::{Group, Listener};
 
 use crate::harness::{
     Damage, Mistake, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant, assert_exactly_once, insert, mistake,
@@ -19,7 +19,7 @@ enum Commits {
 }
 
 #[derive(Clone)]
-struct Listener {
+struct Collector {
     commits: Commits,
     database: Connection<Rows>,
     offsets: Offsets,
@@ -27,7 +27,7 @@ struct Listener {
     collected: Store<Vec<Row>>,
 }
 
-impl Listener {
+impl Collector {
     async fn flush(&self, releasing: &BeforeReleasingPartitions) -> HandlerResult {
         let rows = self.collected.tables().clone();
         insert(&self.database, rows).await?;
@@ -39,38 +39,25 @@ impl Listener {
         }
         Ok(())
     }
-}
 
-impl Actor for Listener {
-    type Context = Context<Self>;
-}
-
-impl Handler<BeforeStartingPartitions> for Listener {
-    type Result = ();
-
-    fn handle(&mut self, _: BeforeStartingPartitions, _: &mut Context<Self>) {}
-}
-
-impl Handler<BeforeReleasingPartitions> for Listener {
-    type Result = ResponseFuture<()>;
-
-    fn handle(&mut self, releasing: BeforeReleasingPartitions, _: &mut Context<Self>) -> Self::Result {
-        let listener = self.clone();
-
-        Box::pin(async move {
-            if let Err(error) = listener.flush(&releasing).await {
-                releasing.fail(error);
-            }
-        })
-    }
-}
-
-impl Handler<OwnershipLost> for Listener {
-    type Result = ();
-
-    fn handle(&mut self, lost: OwnershipLost, _: &mut Context<Self>) {
-        let is_lost = |row: &Row| lost.partitions.iter().any(|lost| lost.partition == row.key.partition);
+    fn forget(&self, lost: &OwnershipLost) {
+        let is_lost = |row: &Row| lost.partitions.iter().any(|lost| lost.partition == row.key.partition());
         self.collected.tables().retain(|row| !is_lost(row));
+    }
+
+    fn start_listener(self) -> Addr<Listener> {
+        let flushing = self.clone();
+        let flush = move |releasing| {
+            let collector = flushing.clone();
+            Response::fut(async move {
+                if let Err(error) = collector.flush(&releasing).await {
+                    releasing.fail(error);
+                }
+            })
+        };
+
+        let forget = move |lost| self.forget(&lost);
+        Listener { releasing: Box::new(flush), lost: Box::new(forget), ..Listener::default() }.start()
     }
 }
 
@@ -85,7 +72,7 @@ impl Variant for Commits {
 
         scene.members(config, move |builder, database| {
             let collected = Store::<Vec<Row>>::default();
-            let listener = Listener {
+            let collector = Collector {
                 commits: self,
                 database,
                 offsets: builder.offsets(),
@@ -96,7 +83,7 @@ impl Variant for Commits {
                 collected.tables().push(Row::of(&record));
                 anyhow::Ok(())
             });
-            builder.rebalance_listener(listener.start()).subscription(orders)
+            builder.rebalance_listener(collector.start_listener()).subscription(orders)
         });
 
         let sent = scene.finish().await;

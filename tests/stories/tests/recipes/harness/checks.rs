@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_troupe::testkit::{TestCluster, TestRecord};
 use troupe_stories::{number, orders};
+use troupe_ways::Ledger;
 
 /// The number of inputs in most stories.
 pub const ORDERS: u64 = 16;
@@ -78,6 +79,11 @@ pub fn orders_in(cluster: &TestCluster, topic: &str) -> Vec<u64> {
     }
 
     orders
+}
+
+/// The orders that have a row.
+pub fn rows_in(ledger: &Ledger) -> Vec<u64> {
+    ledger.rows.iter().map(|row| number(row)).collect()
 }
 
 /// The orders that have a letter in a topic.

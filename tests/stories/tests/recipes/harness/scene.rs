@@ -125,31 +125,16 @@ impl<T: Default + 'static> Scene<T> {
     }
 }
 
-/// A record's place, as the primary key of a row.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key {
-    pub topic: String,
-    pub partition: i32,
-    pub offset: i64,
-}
-
 /// An order with its primary key.
 #[derive(Clone, Debug)]
 pub struct Row {
-    pub key: Key,
+    pub key: RecordId,
     pub order: u64,
 }
 
 impl Row {
-    pub fn new(id: &RecordId, order: u64) -> Self {
-        Self {
-            key: Key { topic: id.topic().to_owned(), partition: id.partition(), offset: id.offset() },
-            order,
-        }
-    }
-
     pub fn of(record: &Record) -> Self {
-        Self::new(&record.id(), number(&record.text()))
+        Self { key: record.id(), order: number(&record.text()) }
     }
 }
 

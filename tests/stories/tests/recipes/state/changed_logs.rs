@@ -1,15 +1,12 @@
 //! state.md, "When the log changes". Nobody can store a deleted record, so only those that remain in the log are expected.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use actix::prelude::*;
+use kafka_troupe::Subscription;
 use kafka_troupe::testkit::{Fault, Run, Simulation};
-use kafka_troupe::{Flush, HandlerResult, PartitionClaim, Record, Subscription};
-use kafka_troupe_proto::TopicId;
-use troupe_stories::{Connection, number};
 use troupe_ways::Group;
 
+use super::snapshot_actor::{Snapshots, Storing, stored_orders};
 use crate::harness::{
     Damage, Mistake, PARTITIONS, Recipe, Scene, TOPIC, Trigger, Variant, assert_none_lost,
     assert_none_repeated, mistake, orders_in, recipe,
@@ -25,79 +22,8 @@ enum Change {
     RecreationWithTopicId,
     RecreationWithoutTopicId,
     TruncationWithStartAt,
-    /// Starts at the group's offset, which has the evidence of a truncation, and ignores repeats by the order's number.
+    /// The group's offset has the evidence of a truncation.
     TruncationWithGroupOffset,
-}
-
-#[derive(Clone, Default)]
-struct Snapshot {
-    orders: Vec<u64>,
-    next: i64,
-    topic_id: Option<TopicId>,
-}
-
-/// The snapshot of each partition.
-type Snapshots = BTreeMap<i32, Snapshot>;
-
-struct Counts {
-    change: Change,
-    database: Connection<Snapshots>,
-    claim: PartitionClaim,
-    state: Snapshot,
-}
-
-impl Counts {
-    async fn load(
-        change: Change,
-        database: Connection<Snapshots>,
-        claim: PartitionClaim,
-    ) -> anyhow::Result<Self> {
-        let partition = claim.partition();
-        let state = database.transact("load", move |snapshots| snapshots.get(&partition).cloned()).await?;
-        let mut state = state.unwrap_or_default();
-
-        if change == Change::RecreationWithTopicId && state.topic_id != claim.topic_id() {
-            state = Snapshot { topic_id: claim.topic_id(), ..Snapshot::default() };
-        }
-        if change != Change::TruncationWithGroupOffset {
-            claim.start_at(state.next);
-        }
-
-        Ok(Self { change, database, claim, state })
-    }
-}
-
-impl Actor for Counts {
-    type Context = Context<Self>;
-}
-
-impl Handler<Record> for Counts {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        let order = number(&record.text());
-        let is_ignored =
-            self.change == Change::TruncationWithGroupOffset && self.state.orders.contains(&order);
-        if !is_ignored {
-            self.state.orders.push(order);
-        }
-
-        self.state.next = record.offset() + 1;
-        self.claim.defer(&record);
-        Ok(())
-    }
-}
-
-impl Handler<Flush> for Counts {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
-        let partition = self.claim.partition();
-        let state = self.state.clone();
-
-        self.database.transact_blocking("save", move |snapshots| snapshots.insert(partition, state))?;
-        Ok(())
-    }
 }
 
 impl Variant for Change {
@@ -118,15 +44,20 @@ impl Variant for Change {
             // on the defaults, an offset beyond the end would stop its partition
             _ => scene.config().property("auto.offset.reset", "earliest"),
         };
+        let storing = match self {
+            Self::RecreationWithTopicId => Storing::WithTopicId,
+            Self::TruncationWithGroupOffset => Storing::IgnoringRepeats,
+            _ => Storing::Snapshots,
+        };
         scene.members(config, move |builder, database| {
-            let load = async move |claim| Counts::load(self, database.clone(), claim).await;
-            builder.subscription(Subscription::topic(TOPIC).flush_after(FLUSH_AFTER).handle_partitions(load))
+            builder.subscription(
+                storing.subscribe(Subscription::topic(TOPIC).flush_after(FLUSH_AFTER), database),
+            )
         });
 
         scene.finish().await;
 
-        let stored: Vec<_> =
-            scene.store.tables().values().flat_map(|snapshot| snapshot.orders.clone()).collect();
+        let stored = stored_orders(&scene.store.tables());
         assert_none_lost(&stored, &orders_in(&scene.cluster, TOPIC));
 
         // A member that has seen the recreation ignores a start offset that would skip records, so records can repeat.

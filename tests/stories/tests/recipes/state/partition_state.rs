@@ -1,157 +1,13 @@
-//! state.md: an actor that stores its partition's state. The state lists the orders, which shows more than a count would.
+//! state.md: an actor that stores its partition's state.
 
-use std::collections::BTreeMap;
-
-use actix::prelude::*;
 use kafka_troupe::testkit::Run;
-use kafka_troupe::{
-    FailurePolicy, Flush, HandlerError, HandlerResult, MarkError as _, PartitionClaim, Record, Subscription,
-    Then,
-};
-use troupe_stories::Connection;
+use kafka_troupe::{FailurePolicy, Subscription, Then};
 use troupe_ways::Group;
 
+use super::snapshot_actor::{Snapshots, Storing, stored_orders};
 use crate::harness::{
     Damage, LETTERS, Mistake, Recipe, Scene, TOPIC, Trigger, Variant, assert_exactly_once, mistake, recipe,
 };
-
-#[derive(Clone, Copy, PartialEq)]
-enum Storing {
-    Snapshots,
-    WithoutStartAt,
-    OffsetApart,
-    ConditionalChanges,
-    UnconditionalChanges,
-    CallBeforeChange,
-    CallAfterChange,
-}
-
-#[derive(Clone, Default)]
-struct Snapshot {
-    orders: Vec<u64>,
-    next: i64,
-}
-
-/// The snapshot of each partition.
-type Snapshots = BTreeMap<i32, Snapshot>;
-
-struct Counts {
-    storing: Storing,
-    database: Connection<Snapshots>,
-    claim: PartitionClaim,
-    state: Snapshot,
-    /// What this actor has loaded or stored last.
-    stored: Snapshot,
-}
-
-impl Counts {
-    async fn load(
-        storing: Storing,
-        database: Connection<Snapshots>,
-        claim: PartitionClaim,
-    ) -> anyhow::Result<Self> {
-        let partition = claim.partition();
-        let stored = database.transact("load", move |snapshots| snapshots.get(&partition).cloned()).await?;
-        let stored = stored.unwrap_or_default();
-
-        if storing != Storing::WithoutStartAt {
-            claim.start_at(stored.next);
-        }
-        Ok(Self { storing, database, claim, state: stored.clone(), stored })
-    }
-
-    /// Changes the partition's stored snapshot in one transaction.
-    fn update(
-        &self,
-        name: &str,
-        change: impl FnOnce(&mut Snapshot) -> HandlerResult + 'static,
-    ) -> HandlerResult {
-        let partition = self.claim.partition();
-        self.database
-            .transact_blocking(name, move |snapshots| change(snapshots.entry(partition).or_default()))?
-    }
-
-    fn save_snapshot(&self) -> HandlerResult {
-        let state = self.state.clone();
-        self.update("save", move |snapshot| {
-            *snapshot = state;
-            Ok(())
-        })
-    }
-
-    fn save_offset_apart(&self) -> HandlerResult {
-        let Snapshot { orders, next } = self.state.clone();
-        self.update("save", move |snapshot| {
-            snapshot.orders = orders;
-            Ok(())
-        })?;
-
-        self.update("save offset", move |snapshot| {
-            snapshot.next = next;
-            Ok(())
-        })
-    }
-
-    fn save_changes(&self) -> HandlerResult {
-        let is_conditional = self.storing == Storing::ConditionalChanges;
-        let added = self.state.orders[self.stored.orders.len()..].to_vec();
-        let last_stored = self.stored.next;
-        let next = self.state.next;
-
-        self.update("save", move |snapshot| {
-            if is_conditional && snapshot.next != last_stored {
-                return Err(HandlerError::from("another actor has stored the partition"));
-            }
-
-            snapshot.orders.extend(added);
-            snapshot.next = next;
-            Ok(())
-        })
-    }
-
-    fn call_service(&self) -> HandlerResult {
-        Ok(self.database.process.blocking_effect("call", || ()).transient()?)
-    }
-}
-
-impl Actor for Counts {
-    type Context = Context<Self>;
-}
-
-impl Handler<Record> for Counts {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        let order = record.text().parse::<u64>().permanent()?;
-        if self.storing == Storing::CallBeforeChange {
-            self.call_service()?;
-        }
-
-        self.state.orders.push(order);
-        self.state.next = record.offset() + 1;
-        if self.storing == Storing::CallAfterChange {
-            self.call_service()?;
-        }
-
-        self.claim.defer(&record);
-        Ok(())
-    }
-}
-
-impl Handler<Flush> for Counts {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
-        match self.storing {
-            Storing::OffsetApart => self.save_offset_apart()?,
-            Storing::ConditionalChanges | Storing::UnconditionalChanges => self.save_changes()?,
-            _ => self.save_snapshot()?,
-        }
-
-        self.stored = self.state.clone();
-        Ok(())
-    }
-}
 
 impl Variant for Storing {
     async fn story(self, run: Run, group: Group) {
@@ -160,14 +16,11 @@ impl Variant for Storing {
         scene.members(scene.config(), move |builder, database| {
             let builder = builder.stores_offsets();
             let policy = FailurePolicy::retry(3).then(Then::DeadLetter(LETTERS.into()));
-            let load = async move |claim| Counts::load(self, database.clone(), claim).await;
-            builder.subscription(Subscription::topic(TOPIC).on_failure(policy).handle_partitions(load))
+            builder.subscription(self.subscribe(Subscription::topic(TOPIC).on_failure(policy), database))
         });
 
         let sent = scene.finish_with_bad_records().await;
-        let stored: Vec<_> =
-            scene.store.tables().values().flat_map(|snapshot| snapshot.orders.clone()).collect();
-        assert_exactly_once(&stored, &sent);
+        assert_exactly_once(&stored_orders(&scene.store.tables()), &sent);
     }
 }
 
