@@ -1,6 +1,10 @@
 //! A rebalance listener that is made from a closure.
 
+use std::rc::Rc;
+
+use actix::Response;
 use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
+use troupe_ways::Listener;
 
 use super::*;
 
@@ -11,37 +15,14 @@ pub enum Notice {
     Loss(OwnershipLost),
 }
 
-pub struct Listener(Box<dyn Fn(Notice) -> ResponseFuture<()>>);
-
 /// Starts a listener that replies when the future of `handle` completes.
 pub fn listener<F: Future<Output = ()> + 'static>(handle: impl Fn(Notice) -> F + 'static) -> Addr<Listener> {
-    Listener(Box::new(move |notice| Box::pin(handle(notice)))).start()
-}
+    let handle: Rc<dyn Fn(Notice) -> ResponseFuture<()>> = Rc::new(move |notice| Box::pin(handle(notice)));
+    let (on_start, on_release) = (Rc::clone(&handle), Rc::clone(&handle));
 
-impl Actor for Listener {
-    type Context = Context<Self>;
-}
-
-impl Handler<BeforeStartingPartitions> for Listener {
-    type Result = ResponseFuture<()>;
-
-    fn handle(&mut self, starting: BeforeStartingPartitions, _: &mut Context<Self>) -> Self::Result {
-        self.0(Notice::Start(starting))
-    }
-}
-
-impl Handler<BeforeReleasingPartitions> for Listener {
-    type Result = ResponseFuture<()>;
-
-    fn handle(&mut self, releasing: BeforeReleasingPartitions, _: &mut Context<Self>) -> Self::Result {
-        self.0(Notice::Release(releasing))
-    }
-}
-
-impl Handler<OwnershipLost> for Listener {
-    type Result = ();
-
-    fn handle(&mut self, lost: OwnershipLost, _: &mut Context<Self>) {
-        drop(self.0(Notice::Loss(lost)));
-    }
+    Listener::start(Listener {
+        starting: Box::new(move |starting| Response::fut(on_start(Notice::Start(starting)))),
+        releasing: Box::new(move |releasing| Response::fut(on_release(Notice::Release(releasing)))),
+        lost: Box::new(move |lost| drop(handle(Notice::Loss(lost)))),
+    })
 }

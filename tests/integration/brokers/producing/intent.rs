@@ -1,14 +1,11 @@
-//! An application that keeps its own offsets, or emits totals, loses no record to a late letter, a late listener or a
-//! rejected total.
+//! With transactions, an application that keeps its own offsets, or emits totals, loses no record to a late letter or a
+//! rejected total. `tests/in_memory/{database,state}` has the other cases.
 
 use actix::prelude::*;
-use kafka_troupe::messages::BeforeStartingPartitions;
 use kafka_troupe::{
     FailurePolicy, Flush, HandlerError, HandlerResult, Output, PartitionClaim, Subscription, Then,
-    TopicPartition,
 };
-use tokio::sync::watch;
-use troupe_ways::{Ledger, Listener};
+use troupe_ways::Ledger;
 
 use super::*;
 
@@ -25,8 +22,10 @@ fn read_committed(group: &Group<'_>, topic: &str) -> Vec<JavaRecord> {
 }
 
 /// The letter cannot be written before the restart, because its topic is missing.
-fn assert_restart_loses_no_letter(name: &str, settings: &[&str]) {
-    let group = Group::shared(V3_9_1, name, 1).on_brokers(settings).with_records(30);
+#[test]
+fn a_restart_loses_no_letter_of_a_handler_that_stores_offsets() {
+    let name = "own-offsets";
+    let group = Group::shared(V3_9_1, name, 1).on_brokers(&[EXACTLY_ONCE]).with_records(30);
     let (database, dead) = (Database::default(), format!("{name}-dead"));
 
     let start = |member: &str| {
@@ -39,9 +38,7 @@ fn assert_restart_loses_no_letter(name: &str, settings: &[&str]) {
         };
         let storing =
             topic.handle_async(async move |record| database.lock().unwrap().store(&[record], &validate));
-        let builder = group.builder(member, &[]);
-        let builder = if settings.contains(&EXACTLY_ONCE) { builder.stores_offsets() } else { builder };
-        builder.subscription(storing).started()
+        group.builder(member, &[]).stores_offsets().subscription(storing).started()
     };
 
     let first = start("first");
@@ -54,67 +51,6 @@ fn assert_restart_loses_no_letter(name: &str, settings: &[&str]) {
     group.wait_for_ends(Group::in_kafka);
     second.leave();
     assert_eq!((rows(&database), read_committed(&group, &dead).len()), (29, 1));
-}
-
-#[test]
-fn a_restart_loses_no_letter_of_a_handler_that_stores_offsets() {
-    assert_restart_loses_no_letter("own-offsets", &[]);
-}
-
-#[test]
-fn a_restart_loses_no_letter_of_a_handler_that_stores_offsets_beside_transactions() {
-    assert_restart_loses_no_letter("own-offsets-once", &[EXACTLY_ONCE]);
-}
-
-/// Seeks to the database's offset, once the database is up.
-fn seeking(database: Database, is_up: watch::Receiver<bool>) -> Listener {
-    let seek = move |starting: BeforeStartingPartitions| {
-        let (database, mut is_up) = (database.clone(), is_up.clone());
-
-        Response::fut(async move {
-            is_up.wait_for(|is_up| *is_up).await.unwrap();
-            for (partition, offset) in database.lock().unwrap().start_offsets(&starting.partitions) {
-                starting.seek(&partition, offset).unwrap();
-            }
-        })
-    };
-
-    Listener { starting: Box::new(seek), ..Listener::default() }
-}
-
-#[test]
-fn a_listener_that_outlasts_its_timeout_loses_no_row() {
-    let settings = ["enable.auto.commit=false", "auto.offset.reset=latest"];
-    let group = Group::shared(V3_9_1, "late-listener", 1).on_brokers(&settings).with_records(400);
-    let (database, partition) = (Database::default(), TopicPartition::new(&*group.topic, 0));
-    database.lock().unwrap().next_offsets.insert(partition.clone(), 200);
-
-    let (repair, is_up) = watch::channel(false);
-    let (loading, writing) = (database.clone(), database.clone());
-    let system = async { System::current() }.wait();
-    let listener = Listener::start_in_arbiter(system.arbiter(), |_| seeking(loading, is_up));
-
-    // it ignores no repeat, so a start before the stored offset shows too
-    let storing = Subscription::topic(&*group.topic).handle_async(async move |record| {
-        let (mut ledger, records) = (writing.lock().unwrap(), [record]);
-        ledger.insert(&records);
-        ledger.advance(&records);
-        HandlerResult::Ok(())
-    });
-    let builder = group.builder("m", &[]).rebalance_listener(listener).subscription(storing);
-    let member = builder.rebalance_listener_timeout(Duration::from_secs(1)).started();
-
-    let health = || format!("{:?}", member.health().wait());
-    until_value("the wait is reported", health, |health: &String| health.contains("has not finished"));
-    assert_contains(&health(), &["Failing", "Listener"]);
-
-    let status = member.wait_for("the partition is claimed", |status| !status.partitions.is_empty());
-    assert_eq!(status.partitions[0].fetched, -1, "the partition has started without the listener");
-
-    repair.send_replace(true);
-    until("all rows", || database.lock().unwrap().next_offsets[&partition] == 400);
-    member.leave();
-    assert_eq!(rows(&database), 200);
 }
 
 /// Emits a count for each key at each flush.
@@ -153,8 +89,10 @@ impl Handler<Flush> for Counts {
 }
 
 /// A compacted topic rejects the total of input 3, which has no key.
-fn assert_rejected_total_costs_no_input(name: &str, settings: &[&str]) {
-    let group = Group::shared(V3_9_1, name, 1).on_brokers(settings);
+#[test]
+fn a_transaction_commits_without_a_discarded_total() {
+    let name = "rejected-total";
+    let group = Group::shared(V3_9_1, name, 1).on_brokers(&[EXACTLY_ONCE]);
     let (out, dead) = (format!("{name}-out"), format!("{name}-dead"));
     group.cluster.create_topic_with(&out, 1, 1, &[("cleanup.policy", "compact")]).unwrap();
     group.cluster.create_topic(&dead, 1, 1).unwrap();
@@ -186,14 +124,4 @@ fn assert_rejected_total_costs_no_input(name: &str, settings: &[&str]) {
     let count = |total: JavaRecord| String::from_utf8(total.value.unwrap()).unwrap().parse::<u64>().unwrap();
     assert_eq!(read_committed(&group, &out).into_iter().map(count).sum::<u64>(), 39);
     assert_eq!(group.cluster.log_end_offsets(&dead).unwrap(), [0]);
-}
-
-#[test]
-fn a_rejected_total_costs_no_input() {
-    assert_rejected_total_costs_no_input("rejected-total", &[]);
-}
-
-#[test]
-fn a_transaction_commits_without_a_discarded_total() {
-    assert_rejected_total_costs_no_input("rejected-total-once", &[EXACTLY_ONCE]);
 }
