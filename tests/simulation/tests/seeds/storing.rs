@@ -203,6 +203,11 @@ fn a_stored_offset_never_passes_unstored_output() {
 }
 
 #[test]
+fn the_records_that_a_job_still_holds_reach_a_later_run() {
+    check_seed(11_259, &["finished jobs", "held records"]);
+}
+
+#[test]
 fn the_flush_of_one_buffer_commits_no_record_of_another() {
     for seed in [10_058, 10_159] {
         check_seed(seed, &["flushes of own buffers", "lost buffers"]);

@@ -23,7 +23,13 @@ pub async fn run(process: Arc<Process>, member: ConsumerHandle) {
 
     // a member that defers records does not wait for the others without a limit
     let defers = matches!(scene.plan.recipe, Recipe::Snapshots | Recipe::Windows);
-    let may_leave_work = defers && (scene.plan.has(Feature::HandOvers) || scene.plan.has(Feature::Kills));
+    let has_others = scene.plan.has(Feature::HandOvers) || scene.plan.has(Feature::Kills);
+
+    // with `pull`, the records that the loop still holds are left to the next run, and the outcome lists them
+    let has_open_records = outcome.as_ref().is_ok_and(|outcome| !outcome.open_records.is_empty());
+    let leaves_held_records = scene.plan.has(Feature::HoldsRecords) && has_open_records;
+
+    let may_leave_work = (defers && has_others) || leaves_held_records;
 
     if outcome.is_ok()
         && !may_leave_work
