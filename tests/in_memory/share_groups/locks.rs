@@ -172,7 +172,7 @@ fn a_quota_is_reported_and_drops_no_record() {
     run(async |cluster| {
         let ((log, _guard), value) = (Log::begin(), "v".repeat(1_000));
         (0..60).for_each(|_| produce_batch(cluster, &[&*value; 10]));
-        cluster.brokers().set_share_fetch_quota(Some(20_000));
+        cluster.brokers().set_fetch_quota(Some(20_000));
         cluster.brokers().set_group_config("g", &[("share.delivery.count.limit", "2")]);
         start(cluster, &[], window(1_000).handle(Script::default().factory())).await;
 

@@ -132,7 +132,7 @@ impl MemoryBrokers {
 
             ApiKey::Fetch => {
                 let request = wire::FetchRequest::decode(&mut body, version)?;
-                view.fetch(broker, request, version).await.encode(out, version)?;
+                view.fetch(broker, &sender.client_id, request, version).await.encode(out, version)?;
             }
             ApiKey::ListOffsets => {
                 let request = wire::ListOffsetsRequest::decode(&mut body, version)?;
@@ -144,6 +144,7 @@ impl MemoryBrokers {
             }
             ApiKey::Produce => {
                 let request = wire::ProduceRequest::decode(&mut body, version)?;
+                let fate = self.await_replication(broker, request.timeout_ms).await.unwrap_or(fate);
                 match self.produce(broker, request, version, fate) {
                     Some(response) => response.encode(out, version)?,
                     None => return Ok(Reply::Omitted),
@@ -189,6 +190,7 @@ impl MemoryBrokers {
             }
             ApiKey::TxnOffsetCommit => {
                 let request = wire::TxnOffsetCommitRequest::decode(&mut body, version)?;
+                let fate = self.await_offsets_replication(broker).await.unwrap_or(fate);
                 self.state().commit_in_transaction(broker, request, fate).encode(out, version)?;
             }
             ApiKey::EndTxn => {

@@ -11,7 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_troupe_proto::kafka::error_code::ErrorCode as Error;
 use tokio::time::Instant;
 
-use super::groups::Groups;
+use super::groups::{Groups, WRITE_TIMEOUT};
 use super::offsets::Stored;
 use super::{Fate, MemoryBrokers, NO_BROKER, PORT, State};
 
@@ -55,6 +55,15 @@ impl MemoryBrokers {
         }
 
         coordinator.move_to(Some(successor), Duration::ZERO);
+    }
+
+    /// Lets a commit at an isolated coordinator time out, because that cannot replicate it. Returns `None` at
+    /// once for any other broker.
+    pub(super) async fn await_offsets_replication(&self, broker: i32) -> Option<Fate> {
+        self.state().coordinator.isolated(broker)?;
+
+        tokio::time::sleep(WRITE_TIMEOUT).await;
+        Some(Fate::Refuse(Error::CoordinatorNotAvailable.code()))
     }
 
     /// Returns the id of the group coordinator.

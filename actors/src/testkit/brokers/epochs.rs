@@ -35,9 +35,7 @@ impl MemoryBrokers {
     pub fn truncate(&self, partition: &TopicPartition, offset: i64) -> Option<i64> {
         let end = self.with(partition, |stored| {
             stored.log.truncate(offset);
-            if let Some(epoch) = stored.epoch {
-                stored.begin_epoch(epoch + 1);
-            }
+            stored.begin_next_epoch();
             stored.log.end()
         });
 
@@ -50,6 +48,13 @@ impl Partition {
     fn begin_epoch(&mut self, epoch: i32) {
         self.epoch = Some(epoch);
         self.log.begin_epoch(epoch);
+    }
+
+    /// Raises the leader epoch, if the partition has one.
+    pub(super) fn begin_next_epoch(&mut self) {
+        if let Some(epoch) = self.epoch {
+            self.begin_epoch(epoch + 1);
+        }
     }
 
     /// Rejects a request that names another leader epoch (`Partition.checkCurrentLeaderEpoch`). A negative

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, TopicName};
+use kafka_troupe_proto::kafka::frame::ApiKey;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Log, MemoryBrokers, NO_OFFSET, Partition, READ_COMMITTED, State, TopicAccess, pause_until};
@@ -35,7 +36,13 @@ struct Reading<'a> {
 impl MemoryBrokers {
     /// Waits up to `max_wait_ms` for `min_bytes` of records. An error in any partition ends the wait
     /// (`ReplicaManager.fetchMessages`, `DelayedFetch.tryComplete`).
-    pub(super) async fn fetch(&self, broker: i32, mut request: FetchRequest, version: i16) -> FetchResponse {
+    pub(super) async fn fetch(
+        &self,
+        broker: i32,
+        client_id: &str,
+        mut request: FetchRequest,
+        version: i16,
+    ) -> FetchResponse {
         let session = self.state().begin_fetch(broker, &mut request, version);
         let session = match session {
             Ok(session) => session,
@@ -44,28 +51,34 @@ impl MemoryBrokers {
 
         let deadline = Instant::now() + max_wait(&request);
         let limit = if version >= 3 { Limit::Whole } else { Limit::Partition };
+        request.max_bytes = request.max_bytes.min(self.state().fetch_quotas.most_bytes());
         self.state().count_fetches(&request);
 
         let read_time = self.state().read_time(&request);
         pause_until(deadline.min(Instant::now() + read_time)).await;
 
-        let mut response = loop {
+        let (mut response, bytes) = loop {
             // Listening before the read ensures that no change after the read is missed.
             let changed = self.shared().changed.notified();
             let mut reading = Reading { broker, request: &request, limit, bytes: 0 };
-            let response = self.state().read_topics(&mut reading);
+            // The broker may have been cut off during the wait.
+            let response = self.seen_by(broker, ApiKey::Fetch).state().read_topics(&mut reading);
 
             if reading.has_min_bytes() || self.state().is_hasty || has_error(&response) {
-                break response;
+                break (response, reading.bytes);
             }
 
             let has_timed_out = timeout_at(deadline, changed).await.is_err();
             if has_timed_out {
-                break response;
+                break (response, reading.bytes);
             }
         };
 
         let mut state = self.state();
+        if let Some(time) = state.fetch_quotas.charge(broker, client_id, bytes) {
+            return state.sessions.throttle_fetch(session, time);
+        }
+
         state.sessions.end_fetch(session, &mut response);
         response.throttle_time_ms = if version >= 1 { state.throttle_ms } else { 0 };
         response

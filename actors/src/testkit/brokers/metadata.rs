@@ -55,7 +55,7 @@ impl State {
             return Vec::new();
         }
 
-        let listed = self.up().map(|id| {
+        let listed = self.unfenced().map(|id| {
             MetadataResponseBroker::default()
                 .with_node_id(BrokerId(id))
                 .with_host(StrBytes::from_string(self.host(id)))

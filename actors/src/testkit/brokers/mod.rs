@@ -147,6 +147,7 @@ struct State {
     coordinator: Coordinator,
     offsets: offsets::Offsets,
     fetch_errors: FetchErrors,
+    fetch_quotas: quota::FetchQuotas,
     members: Members,
     producing: produce::Producing,
     transactions: transactions::Transactions,
@@ -305,7 +306,7 @@ impl MemoryBrokers {
             state.topic_ids.insert(name.into(), id);
         }
 
-        let up: Vec<_> = state.up().collect();
+        let up: Vec<_> = state.unfenced().collect();
         let topic = state.topics.entry(name.into()).or_default();
         while topic.len() < partitions {
             let leader = round_robin_leader(&up, topic.len());

@@ -19,7 +19,6 @@ use wire::offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchRespo
 
 use super::connection::HungUp;
 use super::generation::Generation;
-use super::groups::WRITE_TIMEOUT;
 use super::{
     Fate, MemoryBrokers, NO_LEADER_EPOCH, NO_OFFSET, State, TopicAccess, UNKNOWN_TOPIC_OR_PARTITION,
     pause_until,
@@ -237,12 +236,7 @@ impl MemoryBrokers {
             async move {
                 pause_until(arrival + delay).await;
 
-                // An isolated coordinator cannot replicate the commit, so its write times out.
-                let mut fate = fate;
-                if brokers.state().coordinator.isolated(broker).is_some() {
-                    tokio::time::sleep(WRITE_TIMEOUT).await;
-                    fate = Fate::Refuse(COORDINATOR_NOT_AVAILABLE);
-                }
+                let fate = brokers.await_offsets_replication(broker).await.unwrap_or(fate);
 
                 let is_late = hung_up.is_set();
                 let commit =

@@ -1,17 +1,51 @@
-//! A quota for the scripts of Troupe's own tests. Not part of the stable API.
+//! Quotas for Troupe's own tests. Not part of the stable API.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Fate, ScriptedRequest};
+use super::{Fate, MemoryBrokers, ScriptedRequest};
 use crate::base::sync::lock;
 
 /// The defaults of `quota.window.num` and `quota.window.size.seconds`.
 const SAMPLE_COUNT: u32 = 11;
 const SAMPLE_LENGTH: Duration = Duration::from_secs(1);
+
+/// The `consumer_byte_rate` of all client ids.
+#[derive(Default)]
+pub(super) struct FetchQuotas {
+    bytes_per_second: Option<usize>,
+    /// By broker and client id.
+    used: BTreeMap<(i32, String), Quota>,
+}
+
+impl MemoryBrokers {
+    /// Limits the bytes per second that each client id fetches from each broker. The response to a fetch
+    /// above the quota has only a throttle time. A share fetch still acquires its records.
+    #[doc(hidden)]
+    pub fn set_fetch_quota(&self, bytes_per_second: Option<usize>) {
+        self.state().fetch_quotas = FetchQuotas { bytes_per_second, used: BTreeMap::new() };
+    }
+}
+
+impl FetchQuotas {
+    /// The most bytes of one response, because a larger one would always be throttled
+    /// (`ClientQuotaManager.maxValueInQuotaWindow`).
+    pub(super) fn most_bytes(&self) -> i32 {
+        let window = SAMPLE_LENGTH * (SAMPLE_COUNT - 1);
+        let bytes = self.bytes_per_second.map(|rate| rate * window.as_secs() as usize);
+        bytes.and_then(|bytes| i32::try_from(bytes).ok()).unwrap_or(i32::MAX)
+    }
+
+    /// Counts a response of `size` bytes. Returns the throttle time if it exceeds the client's quota.
+    pub(super) fn charge(&mut self, broker: i32, client_id: &str, size: usize) -> Option<Duration> {
+        let rate = self.bytes_per_second?;
+        let quota = self.used.entry((broker, client_id.to_owned())).or_insert_with(|| Quota::new(rate));
+        quota.charge_fetch(size)
+    }
+}
 
 /// Measures a rate as Kafka does: over at least ten seconds, even if the client has been writing for less.
 #[doc(hidden)]
@@ -40,7 +74,7 @@ impl Quota {
 
     /// Counts a fetch response, unless it is throttled: a broker then does not send its records, and
     /// takes them off the quota again (`ClientQuotaManager.unrecordQuotaSensor`). Returns the throttle time.
-    pub(super) fn charge_fetch(&self, size: usize) -> Option<Duration> {
+    fn charge_fetch(&self, size: usize) -> Option<Duration> {
         let throttle_time = self.add(size)?;
         if throttle_time.as_millis() == 0 {
             return None;

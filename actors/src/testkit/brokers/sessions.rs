@@ -7,6 +7,7 @@
 //! session.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -154,6 +155,19 @@ impl Sessions {
 
         session.partitions.append(&mut with_records);
         response.responses.retain(|topic| !topic.partitions.is_empty());
+    }
+
+    /// The response to a throttled fetch, which has no partitions. Only an incremental fetch keeps its
+    /// session (`FetchContext.getThrottledResponse`).
+    pub(super) fn throttle_fetch(&mut self, context: FetchContext, time: Duration) -> FetchResponse {
+        let throttle_ms = i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
+        let response = FetchResponse::default().with_throttle_time_ms(throttle_ms);
+        if context.is_incremental {
+            return response.with_session_id(context.session_id);
+        }
+
+        self.by_id.remove(&context.session_id);
+        response
     }
 
     /// Evicts all sessions of a broker.

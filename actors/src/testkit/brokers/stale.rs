@@ -1,8 +1,11 @@
 //! Brokers that no longer hear from their controller.
 
+use std::time::Duration;
+
+use kafka_troupe_proto::ErrorCode;
 use kafka_troupe_proto::kafka::frame::ApiKey;
 
-use super::{MemoryBrokers, State};
+use super::{Fate, MemoryBrokers, State};
 
 /// The cluster as one broker last saw it.
 pub(super) struct Frozen {
@@ -17,6 +20,8 @@ enum Staleness {
     Metadata,
     /// Also the requests that read a log.
     Isolated,
+    /// Like `Isolated`, and the controller has fenced the broker.
+    Fenced,
 }
 
 impl MemoryBrokers {
@@ -27,9 +32,40 @@ impl MemoryBrokers {
     }
 
     /// Cuts a broker off from its cluster, but not from clients: it keeps its present metadata and logs, and
-    /// serves the partitions that it leads now. A fetch that is already waiting still sees changes.
+    /// serves the partitions that it leads now.
     pub fn isolate(&self, broker: i32) {
         self.freeze(broker, Staleness::Isolated);
+    }
+
+    /// [Isolates](Self::isolate) a broker, and lets the controller notice: the other brokers no longer list
+    /// it, and `successor` takes over its partitions, in their next epochs, and its groups. Its writes time
+    /// out. After [`thaw`](Self::thaw) it is a follower.
+    #[doc(hidden)]
+    pub fn depose(&self, broker: i32, successor: i32) {
+        self.freeze(broker, Staleness::Fenced);
+        if self.coordinator() == Some(broker) {
+            self.isolate_coordinator(successor);
+        }
+
+        let mut state = self.state();
+        for partition in state.topics.values_mut().flatten() {
+            if partition.leader == Some(broker) {
+                partition.leader = Some(successor);
+                partition.begin_next_epoch();
+            }
+        }
+        state.update_shares();
+    }
+
+    /// Lets a write to a fenced broker time out, because no follower fetches it (`DelayedProduce`). Returns
+    /// `None` at once for any other broker.
+    pub(super) async fn await_replication(&self, broker: i32, timeout_ms: i32) -> Option<Fate> {
+        if !self.state().is_fenced(broker) {
+            return None;
+        }
+
+        tokio::time::sleep(Duration::from_millis(timeout_ms.unsigned_abs().into())).await;
+        Some(Fate::RefuseProduce(ErrorCode::RequestTimedOut.code(), ""))
     }
 
     /// Ends [`freeze_metadata`](Self::freeze_metadata), [`isolate`](Self::isolate) or
@@ -64,7 +100,7 @@ impl MemoryBrokers {
         let is_metadata = matches!(api, ApiKey::Metadata | ApiKey::FindCoordinator);
 
         match self.state().frozen.get(&broker) {
-            Some(frozen) if is_metadata || frozen.staleness == Staleness::Isolated => frozen.view.clone(),
+            Some(frozen) if is_metadata || frozen.staleness != Staleness::Metadata => frozen.view.clone(),
             _ => self.clone(),
         }
     }
@@ -72,6 +108,15 @@ impl MemoryBrokers {
 
 impl State {
     pub(super) fn is_isolated(&self, broker: i32) -> bool {
-        self.frozen.get(&broker).is_some_and(|frozen| frozen.staleness == Staleness::Isolated)
+        self.frozen.get(&broker).is_some_and(|frozen| frozen.staleness != Staleness::Metadata)
+    }
+
+    fn is_fenced(&self, broker: i32) -> bool {
+        self.frozen.get(&broker).is_some_and(|frozen| frozen.staleness == Staleness::Fenced)
+    }
+
+    /// The ids of the running brokers that the controller has not fenced, in ascending order.
+    pub(super) fn unfenced(&self) -> impl Iterator<Item = i32> {
+        self.up().filter(|broker| !self.is_fenced(*broker))
     }
 }

@@ -22,7 +22,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::ErrorCode as Error;
 
 use super::groups::PartitionId;
-use super::{MemoryBrokers, Partition, Quota, State};
+use super::{MemoryBrokers, Partition, State};
 pub(super) use codec::{write_error, write_flexible};
 use partition::SharePartition;
 pub use record::{LockEnd, ShareLock, ShareRecord, ShareState};
@@ -55,10 +55,6 @@ pub(super) struct Shares {
     sessions: BTreeMap<sessions::Key, sessions::Session>,
     /// The error with which every write to the state topic fails.
     write_error: Option<Error>,
-    /// The bytes per second that each client id may fetch from each broker.
-    fetch_quota: Option<usize>,
-    /// The use of that quota, by broker and client id.
-    quotas: BTreeMap<(i32, String), Quota>,
 }
 
 impl MemoryBrokers {
@@ -88,15 +84,6 @@ impl MemoryBrokers {
     #[doc(hidden)]
     pub fn fail_share_writes(&self, error: Option<Error>) {
         self.state().shares.write_error = error;
-    }
-
-    /// Limits the bytes per second of each client id's share fetches at each broker. A fetch above the quota
-    /// acquires its records, but its response has only a throttle time.
-    #[doc(hidden)]
-    pub fn set_share_fetch_quota(&self, bytes_per_second: Option<usize>) {
-        let shares = &mut self.state().shares;
-        shares.fetch_quota = bytes_per_second;
-        shares.quotas.clear();
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::super::connection::HungUp;
 use super::super::groups::Sender;
-use super::super::{Fate, Log, MemoryBrokers, Quota, State, TopicAccess, pause_until};
+use super::super::{Fate, Log, MemoryBrokers, State, TopicAccess, pause_until};
 use super::codec::{Limits, PartitionRequest, Request, Response, write_flexible};
 use super::partition::{Acquired, Demand, SharePartition};
 use super::{Error, LockEnd, PartitionId, ShareLock};
@@ -434,13 +434,11 @@ impl Call<'_> {
         if let Fate::Throttle(time) = self.fate {
             return Some(time);
         }
+        if !self.request.is_fetch() {
+            return None;
+        }
 
-        let is_fetch = self.request.is_fetch();
-        let rate = state.shares.fetch_quota.filter(|_| is_fetch)?;
-        let client = (self.broker, self.sender.client_id.to_string());
-        let quota = state.shares.quotas.entry(client).or_insert_with(|| Quota::new(rate));
-        let time = quota.charge_fetch(bytes)?;
-
+        let time = state.fetch_quotas.charge(self.broker, &self.sender.client_id, bytes)?;
         if let Some(session) = state.shares.sessions.get_mut(&self.key()) {
             session.muted_until = Instant::now() + time;
         }
