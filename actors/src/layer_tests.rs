@@ -152,8 +152,9 @@ fn a_member_lists_the_ends_of_its_logs_only_through_one_service() {
         assert!(!member.contains(name), "consumer_system uses {name}, and not services::log_ends");
     }
 
-    let lookups = code(Path::new("src/services/log_ends")).matches("client.leaders(").count();
-    assert_eq!(lookups, 1, "only find_leaders may look up leaders");
+    let lookups =
+        |path: &str| code(&Path::new("src/services").join(path)).matches(".clone().leaders(").count();
+    assert_eq!(lookups("log_ends"), lookups("log_ends/lag"), "only the lag may take one broker's word");
 }
 
 #[test]

@@ -724,3 +724,61 @@ fn the_start_refuses_a_join_whose_timers_could_not_rely_on_the_offsets_of_its_so
         assert_mentions(&uncommitted.build().unwrap_err().to_string(), &["set read_committed"]);
     });
 }
+
+/// Three brokers with leader epochs. Broker 0 leads only the source `right`, and broker 1 all other topics.
+fn run_on_three_brokers(test: impl AsyncFnOnce(&TestCluster)) {
+    run_on(
+        || cluster_in(Group::Cooperative, 3),
+        async |cluster| {
+            with_sources(cluster, 1);
+            for topic in cluster.brokers().topics().into_keys() {
+                cluster.brokers().set_leader(&source(&topic), Some(i32::from(&*topic != "right")));
+                cluster.brokers().set_leader_epoch(&source(&topic), 0);
+            }
+            cluster.brokers().set_coordinator(Some(1), Duration::ZERO);
+            test(cluster).await;
+        },
+    );
+}
+
+#[test]
+fn a_timer_waits_for_a_record_that_the_deposed_leader_of_its_source_lacks() {
+    run_on_three_brokers(async |cluster| {
+        let _member = member(cluster, "a").await;
+        send(cluster, "left", 0, "wake paid 5; wake unpaid 6");
+        sleep(secs(4)).await;
+
+        // The payment is stored in time, and the member cannot read it yet.
+        cluster.brokers().depose(0, 1);
+        cluster.brokers().set_read_time(&source("right"), secs(3600));
+        send(cluster, "right", 0, "cancel paid");
+        sleep(secs(10)).await;
+
+        cluster.brokers().set_read_time(&source("right"), Duration::ZERO);
+        until_output(cluster, &["unpaid"]).await;
+    });
+}
+
+#[test]
+fn timers_fire_beside_a_silent_broker() {
+    run_on_three_brokers(async |cluster| {
+        let _member = member(cluster, "a").await;
+        cluster.brokers().set_script(|it| if it.broker == 2 { Fate::Ignore } else { Fate::Respond });
+
+        send(cluster, "left", 0, "wake first 1; wake second 8");
+        timeout(secs(20), until_output(cluster, &["first", "second"])).await.unwrap();
+    });
+}
+
+#[test]
+fn timers_fire_once_the_member_has_left_a_deposed_coordinator() {
+    run_on_three_brokers(async |cluster| {
+        let _member = member(cluster, "a").await;
+        send(cluster, "left", 0, "wake before 1");
+        until_output(cluster, &["before"]).await;
+
+        cluster.brokers().isolate_coordinator(2);
+        send(cluster, "left", 0, "emit moved; wake after 1");
+        until_output(cluster, &["before", "moved", "after"]).await;
+    });
+}

@@ -1,9 +1,11 @@
 //! Tables of the compacted topic `orders`.
 
 mod changes;
+mod deposed;
 mod failures;
 mod groupless;
 mod jobs;
+mod quotas;
 mod storms;
 
 use kafka_troupe::decoder::{Json, Utf8};

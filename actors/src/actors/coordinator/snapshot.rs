@@ -48,7 +48,7 @@ pub(super) fn own_member(parts: &CoordinatorParts, names: &[String]) -> Result<M
         if member.topics.is_empty() {
             tracing::warn!(
                 filter = filter.pattern(),
-                "no topic matches the filter (a regular expression for whole names); waiting for one"
+                "no topic matches the filter so far; it is a regular expression for whole names"
             );
         }
     }

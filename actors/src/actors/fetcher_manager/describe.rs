@@ -6,11 +6,17 @@ use actix::{Message, MessageResponse};
 use kafka_troupe_proto::TopicPartition;
 
 use super::placements::Placements;
+use crate::clients::brokers::BrokerAddress;
 
 /// Requests the manager's [`FetchingStatus`].
 #[derive(Message)]
 #[rtype(result = "FetchingStatus")]
 pub struct Describe;
+
+/// Asks from which broker each of these partitions is fetched. The reply omits those that are not.
+#[derive(Message)]
+#[rtype(result = "Vec<(TopicPartition, BrokerAddress)>")]
+pub(crate) struct Locate(pub(crate) Vec<TopicPartition>);
 
 /// The status of a member's fetchers, and of the partitions that wait for one.
 #[derive(Clone, Debug, MessageResponse)]

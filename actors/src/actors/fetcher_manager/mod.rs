@@ -5,9 +5,9 @@
 //! `num.consumer.fetchers` of them, and one more for retry topics unless the member reads committed. Only
 //! those with partitions run (`mapping.rs`).
 //!
-//! - *Mailbox*: requests [`StartFetching`], [`StopFetching`], [`SetBrokers`], [`Describe`], [`Stop`]; events
-//!   [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`]. Internal: `Drive`, and
-//!   the results of leader lookups and position checks.
+//! - *Mailbox*: requests [`StartFetching`], [`StopFetching`], [`SetBrokers`], [`Describe`], [`Locate`],
+//!   [`Stop`]; events [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`].
+//!   Internal: `Drive`, and the results of leader lookups and position checks.
 //! - *State*: each partition's state (`placements`), the brokers, and the running fetchers. After each
 //!   change, `drive` starts the work that is due. `Drive` combines a burst of starts into one such call.
 //! - *Supervision*: a child of the consumer system. The partitions of a fetcher that exits restart from their
@@ -65,7 +65,7 @@ pub use crate::clients::brokers::{BrokerAddress, SetBrokers};
 use crate::clients::brokers::{ClusterClient, Leaders};
 use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::PollNow;
-pub(crate) use describe::BrokerStatus;
+pub(crate) use describe::{BrokerStatus, Locate};
 pub use describe::{Describe, FetchingStatus, WaitingPartition};
 use fetchers::{ExitedFetcher, Fetchers};
 use mapping::FetcherId;
@@ -364,6 +364,18 @@ impl Handler<Describe> for FetcherManager {
 
     fn handle(&mut self, _: Describe, _: &mut Context<Self>) -> FetchingStatus {
         FetchingStatus { brokers: self.fetchers.describe(), waiting: describe::waiting(&self.placements) }
+    }
+}
+
+impl Handler<Locate> for FetcherManager {
+    type Result = Vec<(TopicPartition, BrokerAddress)>;
+
+    fn handle(&mut self, Locate(partitions): Locate, _: &mut Context<Self>) -> Self::Result {
+        let locate = |key| {
+            let broker = self.brokers.get(&self.placements.fetching_at(&key)?)?;
+            Some((key, broker.clone()))
+        };
+        partitions.into_iter().filter_map(locate).collect()
     }
 }
 

@@ -52,7 +52,7 @@ use tokio::time::Instant;
 
 pub(crate) use cluster::ExpectedCluster;
 pub(crate) use error::{ConnectionError, ConnectionProblem};
-pub(crate) use fetch::FetchReader;
+pub(crate) use fetch::{FetchAnswer, FetchReader};
 pub use options::ConnectOptions;
 pub(crate) use pipelining::SentRequest;
 use transport::Socket;

@@ -15,7 +15,7 @@ use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, Connec
 
 /// How long a broker may be silent before others are asked too, for a routine request or after a rotation.
 /// Also how long a reused connection may be silent before a new one is tried too.
-const LONG_WAIT: Duration = Duration::from_secs(2);
+pub(super) const LONG_WAIT: Duration = Duration::from_secs(2);
 /// How often brokers that have failed are asked again while a request waits for a silent one.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Once this many brokers have an idle connection, routine requests ask those brokers first.
@@ -202,8 +202,7 @@ impl ClusterClient {
             lock(&awaited).retain(|other| *other != broker);
             answer.map(|answer| (broker, answer))
         };
-        // Several brokers must get their chance even within a short timeout.
-        let wait = wait.min(self.options.socket_timeout.min(self.limit) / 4);
+        let wait = self.within_limits(wait);
 
         // While a silent broker is awaited, another may come back, possibly at a new address. So all known
         // brokers that are not awaited are asked again at intervals.
@@ -233,6 +232,11 @@ impl ClusterClient {
         let (broker, answer) = answered.map_err(Unanswered)?;
         *lock(&self.turn) = Turn { last: Some(broker.clone()), is_over: false };
         Ok((broker, answer))
+    }
+
+    /// Shortens the wait for one broker, so that several get their chance even within a short timeout.
+    pub(super) fn within_limits(&self, wait: Duration) -> Duration {
+        wait.min(self.options.socket_timeout.min(self.limit) / 4)
     }
 
     /// The candidates of a cluster that must find its seeds first.

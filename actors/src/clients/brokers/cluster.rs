@@ -12,6 +12,7 @@ use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::leaders::SeenEpochs;
 use super::pool::Pool;
 use super::{BrokerAddress, Leaders, SeedFinder, Topics};
 use crate::base::sync::lock;
@@ -40,6 +41,7 @@ pub(crate) struct Cluster {
     finder: Option<SeedFinder>,
     /// The last leader lookup of each topic.
     leaders: Mutex<OrderedMap<Arc<str>, Lookup>>,
+    epochs: Mutex<SeenEpochs>,
     pub(super) coordinators: Mutex<BTreeMap<CoordinatorKey, Coordinator>>,
     pub(super) pool: Pool,
     /// Until when each cause of a failure counts as reported.
@@ -124,11 +126,16 @@ impl Cluster {
         (ended.elapsed() < max_age).then(|| Arc::clone(leaders))
     }
 
-    /// Caches the result of a lookup for each of its topics, and removes the expired lookups.
-    pub(super) fn keep_leaders(&self, topics: Topics, leaders: &Arc<Leaders>) {
+    /// Compares the result of a lookup with the earlier ones, caches it for each of its topics, and removes
+    /// the expired lookups.
+    pub(super) fn keep_leaders(&self, topics: Topics, mut leaders: Leaders) -> Arc<Leaders> {
+        lock(&self.epochs).compare(&mut leaders);
+        let leaders = Arc::new(leaders);
+
         let mut kept = lock(&self.leaders);
         kept.retain(|_, (ended, _)| ended.elapsed() < LEADER_LIFETIME);
-        kept.extend(topics.into_iter().map(|topic| (topic, (Instant::now(), Arc::clone(leaders)))));
+        kept.extend(topics.into_iter().map(|topic| (topic, (Instant::now(), Arc::clone(&leaders)))));
+        leaders
     }
 
     pub(crate) fn forget_leaders(&self, topic: &str) {

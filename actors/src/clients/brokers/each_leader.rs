@@ -60,7 +60,7 @@ pub(crate) async fn ask_each_leader<'a, R, T: Send, F: Future<Output = Result<R,
     answers
 }
 
-/// Finds a partition's leader. A missing topic or partition and a fatal error are permanent failures.
+/// Finds a partition's undisputed leader. A missing topic or partition and a fatal error are permanent failures.
 fn leader_of<'a>(leaders: &'a Leaders, key: &TopicPartition) -> Result<&'a BrokerAddress, NoAnswer> {
     // The pair is the topic's error in the metadata, and its number of partitions.
     match (leaders.refusal(&key.topic), leaders.partitions_of(&key.topic)) {
@@ -73,6 +73,9 @@ fn leader_of<'a>(leaders: &'a Leaders, key: &TopicPartition) -> Result<&'a Broke
         (None, count) if !leaders.includes(key) => {
             Err(NoAnswer::permanent(format!("there is no such partition: the topic has {count}")))
         }
-        _ => leaders.broker_of(key).map(|(_, broker)| broker).map_err(NoAnswer::retriable),
+        _ => {
+            let found = leaders.check_undisputed(key).and_then(|()| leaders.broker_of(key));
+            found.map(|(_, broker)| broker).map_err(NoAnswer::retriable)
+        }
     }
 }

@@ -144,23 +144,35 @@ impl ClusterClient {
 
     /// Looks up the leaders of `topics` and caches them. The brokers in `suspects` are asked last.
     ///
-    /// Kafka 0.8 lists no brokers until the cluster has a topic. If one responds like that and no other
-    /// broker gives a usable response, the result has no topics and no brokers. A 0.8 broker that has only
-    /// just started looks the same.
+    /// The answer is one broker's, and may name a deposed leader. For the end of a log, use
+    /// [`Self::confirmed_leaders`].
     pub(crate) async fn leaders(
         self,
         topics: Topics,
         suspects: BTreeSet<i32>,
     ) -> Result<Arc<Leaders>, String> {
+        let leaders = self.ask_any_for_leaders(Some(&topics), &suspects).await?;
+        Ok(self.cluster.keep_leaders(topics, leaders))
+    }
+
+    /// Asks any broker for the leaders of `topics`, or of all for `None`.
+    ///
+    /// Kafka 0.8 lists no brokers until the cluster has a topic. If one responds like that and no other
+    /// broker gives a usable response, the result has no topics and no brokers. A 0.8 broker that has only
+    /// just started looks the same.
+    pub(super) async fn ask_any_for_leaders(
+        &self,
+        topics: Option<&Topics>,
+        suspects: &BTreeSet<i32>,
+    ) -> Result<Leaders, String> {
         let mut brokers = self.candidates();
         brokers.shared_sort_by_key(|broker| suspects.contains(&broker.id));
 
-        let named = Some(&topics);
         // This is the first Kafka 0.8 broker that has listed no brokers.
         let empty_0_8_broker = &OnceLock::new();
         let request = |mut connection: Connection| async move {
             let is_old = connection.version_of::<MetadataRequest>()? == 0;
-            let response = connection.metadata(named).await;
+            let response = connection.metadata(topics).await;
             if is_old && let Err(ConnectionError { problem: ConnectionProblem::NoMetadata, .. }) = &response {
                 empty_0_8_broker.get_or_init(|| connection.broker.clone());
             }
@@ -171,16 +183,14 @@ impl ClusterClient {
             Ok(answer) => answer,
             Err(errors) => {
                 let source = empty_0_8_broker.get().ok_or(errors)?;
-                return Ok(Arc::new(Leaders::none(source.clone())));
+                return Ok(Leaders::none(source.clone()));
             }
         };
 
         // The next lookup goes to another broker, because the need for it may mean that this answer was
         // stale.
         self.rotate();
-        let leaders = Arc::new(Leaders::new(source, response));
-        self.cluster.keep_leaders(topics, &leaders);
-        Ok(leaders)
+        Ok(Leaders::new(source, response))
     }
 
     /// The coordinator of `key`, which is looked up unless it is known. All actors of a member get the same

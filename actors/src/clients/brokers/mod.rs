@@ -15,6 +15,7 @@
 //! * [`ClusterClient::ask`] repeats a request on a new connection if a reused one fails or is silent. A
 //!   caller that borrows a connection itself decides whether to repeat a request, and backs off after a
 //!   second failure at the latest.
+//! * The end of a log is asked only of a leader that was looked up at two brokers (`two_brokers`).
 //! * Metadata is requested by name, except where an old broker would create a named topic.
 //! * A failure is logged once per broker and cause ([`Cluster::is_new_cause`]).
 //!
@@ -25,6 +26,7 @@
 //! | `client` | Chooses the broker and the connection for a request |
 //! | `pool` | Keeps idle connections, and lends them |
 //! | `lookups`, `leaders` | Request metadata and coordinators, and index the leaders of a response |
+//! | `two_brokers` | Adds a second broker's answer to a lookup |
 //! | `each_leader` | Divides a question about several partitions among their leaders |
 //! | `log_ends` | Asks a leader for offsets |
 //! | `id_disputes` | Asks all brokers about a topic id that may be stale |
@@ -48,6 +50,7 @@ mod seed_finder;
 #[cfg(test)]
 mod tests;
 pub(crate) mod topic_settings;
+mod two_brokers;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Tells topics and groups that an ACL hides from those that do not exist.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::collections::CollectTree;
@@ -10,7 +10,7 @@ use kafka_troupe_proto::kafka::list_groups::ListGroupsRequest;
 
 use super::kafka::AttemptError;
 use super::{AdminError, KafkaAdmin};
-use crate::clients::brokers::{Acl, BrokerAddress, Connection, denied_topics, topic_denial};
+use crate::clients::brokers::{Acl, BrokerAddress, Connection, Topics, denied_topics, topic_denial};
 use crate::services::topic_metadata::KnownTopic;
 
 impl KafkaAdmin {
@@ -22,9 +22,35 @@ impl KafkaAdmin {
         &self,
         names: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<BTreeMap<Arc<str>, KnownTopic>, AdminError> {
-        let topics = self.topics().await?;
-        self.check_access(names.into_iter().filter(|name| !topics.contains_key(name.as_ref()))).await?;
+        let names: Topics = names.into_iter().map(|name| name.as_ref().into()).collect_tree();
+        let mut topics = self.topics().await?;
+        self.add_newer_partitions(&names, &mut topics).await?;
+
+        self.check_access(names.iter().filter(|name| !topics.contains_key(*name))).await?;
         Ok(topics)
+    }
+
+    /// Adds the partitions of the topics `names` that the broker which has listed `topics` may not know yet.
+    async fn add_newer_partitions(
+        &self,
+        names: &Topics,
+        topics: &mut BTreeMap<Arc<str>, KnownTopic>,
+    ) -> Result<(), AdminError> {
+        if names.is_empty() {
+            return Ok(());
+        }
+
+        let lookup = async || {
+            self.client.clone().confirmed_leaders(names.clone()).await.map_err(AttemptError::Retriable)
+        };
+        let leaders = self.retry("topics", lookup).await?;
+
+        for name in names.iter().filter(|name| leaders.partitions_of(name) > 0) {
+            let listed = || KnownTopic { id: leaders.topic_id(name), ..KnownTopic::default() };
+            let partitions = &mut topics.entry(Arc::clone(name)).or_insert_with(listed).partitions;
+            partitions.extend(partitions.len() as i32..leaders.partitions_of(name) as i32);
+        }
+        Ok(())
     }
 
     /// Checks that the client may describe `topics`, whether or not they exist.
@@ -35,7 +61,7 @@ impl KafkaAdmin {
         &self,
         topics: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<(), AdminError> {
-        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(|name| name.as_ref().into()).collect_tree();
+        let topics: Topics = topics.into_iter().map(|name| name.as_ref().into()).collect_tree();
         if topics.is_empty() {
             return Ok(());
         }

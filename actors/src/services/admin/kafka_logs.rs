@@ -1,6 +1,6 @@
 //! Log start and end offsets, offsets by timestamp, and the cleanup policy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,21 +13,16 @@ use tokio::time::{Instant, timeout_at};
 use super::{AdminError, KafkaAdmin};
 use crate::base::actor_meter::ActorMeter;
 use crate::base::supervise::Slot;
-use crate::base::tasks::{self, Erase as _, Erased};
+use crate::base::tasks;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::each_leader::{NoAnswer, ask_each_leader};
 use crate::clients::brokers::log_ends::{NO_SEARCH_BY_TIME, offset_in};
 use crate::clients::brokers::topic_settings::{CLEANUP_POLICY, reports_compaction, settings_request};
-use crate::clients::brokers::{
-    BrokerAddress, ClusterClient, Connection, LeaderConnection, Leaders, Listed, Topics,
-};
+use crate::clients::brokers::{BrokerAddress, Connection, LeaderConnection, Listed};
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
-
-/// A way to look up leaders, with the parameters of [`ClusterClient::leaders`].
-type FindLeaders = fn(ClusterClient, Topics, BTreeSet<i32>) -> Erased<'static, Result<Arc<Leaders>, String>>;
 
 /// The kind of lookup, with its timestamp.
 #[derive(Clone, Copy)]
@@ -49,11 +44,6 @@ impl KafkaAdmin {
     /// was not modified after that time, or `None` if all segments were.
     pub async fn log_offsets(&self, keys: &[TopicPartition], at: i64) -> LogOffsets {
         self.ask_leaders(keys, Question::Listed(at)).await
-    }
-
-    /// Looks up the ends of logs, at the leaders that `find_leaders` names.
-    pub(crate) async fn log_ends(&self, keys: &[TopicPartition], find_leaders: FindLeaders) -> LogOffsets {
-        self.ask_leaders_until_timeout(keys, Question::Listed(LATEST), find_leaders).await
     }
 
     /// Looks up where a consumer must start to read every record from time `at` on. Where
@@ -139,22 +129,16 @@ impl KafkaAdmin {
     }
 
     async fn ask_leaders(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {
-        let find_leaders: FindLeaders = |client, topics, suspects| client.leaders(topics, suspects).erased();
-        tasks::with_runtime(self.ask_leaders_until_timeout(keys, question, find_leaders)).await
+        tasks::with_runtime(self.ask_leaders_until_timeout(keys, question)).await
     }
 
-    async fn ask_leaders_until_timeout(
-        &self,
-        keys: &[TopicPartition],
-        question: Question,
-        find_leaders: FindLeaders,
-    ) -> LogOffsets {
+    async fn ask_leaders_until_timeout(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {
         let deadline = Instant::now() + self.limit;
         let mut offsets = LogOffsets::new();
         let mut to_ask = keys.to_vec();
 
         loop {
-            let round = self.ask_round(std::mem::take(&mut to_ask), question, find_leaders, deadline);
+            let round = self.ask_round(std::mem::take(&mut to_ask), question, deadline);
             for (key, outcome) in round.await {
                 if outcome.as_ref().is_err_and(|failure| failure.is_retriable) {
                     to_ask.push(key.clone());
@@ -176,11 +160,10 @@ impl KafkaAdmin {
         &self,
         keys: Vec<TopicPartition>,
         question: Question,
-        find_leaders: FindLeaders,
         deadline: Instant,
     ) -> Vec<(TopicPartition, Result<Option<i64>, NoAnswer>)> {
         let topics = keys.iter().map(|key| Arc::clone(&key.topic)).collect_tree();
-        let lookup = timeout_at(deadline, find_leaders(self.client.clone(), topics, BTreeSet::new())).await;
+        let lookup = timeout_at(deadline, self.client.clone().confirmed_leaders(topics)).await;
         let leaders = match lookup.unwrap_or_else(|_| Err("the brokers are not responding".to_owned())) {
             Ok(leaders) => leaders,
             Err(why) => return keys.into_iter().map(|key| (key, Err(NoAnswer::retriable(&why)))).collect(),

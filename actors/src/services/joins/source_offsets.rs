@@ -7,7 +7,7 @@
 //! The changelog's last mark names the group that has forwarded so far. If that is another group, it must be
 //! a former one that has stopped, and this group must have its offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
@@ -226,8 +226,7 @@ impl Check<'_> {
 
     async fn partitions_of(&self, topic: &Arc<str>) -> Result<Partitions, Objection> {
         let topics = Topics::from([Arc::clone(topic)]);
-        let leaders =
-            self.client.clone().leaders(topics, BTreeSet::new()).await.map_err(Objection::Outage)?;
+        let leaders = self.client.clone().confirmed_leaders(topics).await.map_err(Objection::Outage)?;
 
         let numbers = 0..leaders.partitions_of(topic) as i32;
         let keys = numbers.map(|number| TopicPartition::new(Arc::clone(topic), number));

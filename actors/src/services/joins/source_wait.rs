@@ -10,6 +10,7 @@ use std::time::Duration;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::health::GRACE;
+use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::Instant;
@@ -20,7 +21,7 @@ use crate::base::clock;
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::shared_request::SharedRequest;
 use crate::base::tasks;
-use crate::clients::brokers::{BrokerAddress, ClusterClient, Topics};
+use crate::clients::brokers::{ClusterClient, Topics};
 use crate::data::record::ReadOptions;
 use crate::data::registry::AwaitedSource;
 use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
@@ -60,7 +61,6 @@ impl SourceWait {
             topic: Arc::clone(topic),
             forwarding: Forwarding::new(fed_topics.in_stages(sources.clone())),
             sources,
-            coordinator: None,
             failing_since: None,
             probe: None,
             next_probe: Instant::now(),
@@ -88,8 +88,6 @@ struct Checker {
     topic: Arc<str>,
     sources: Topics,
     forwarding: Forwarding,
-    /// The group's coordinator, until a request to it fails.
-    coordinator: Option<BrokerAddress>,
     /// Since when all checks have failed.
     failing_since: Option<Instant>,
     /// The result of the running [`find_gaps`].
@@ -133,20 +131,19 @@ impl Checker {
     }
 
     async fn observe(
-        &mut self,
+        &self,
         config: &ConsumerConfig,
         admin: &KafkaAdmin,
         log_ends: &LogEnds,
     ) -> Result<Observation, String> {
         let group = &config.group_id;
-        let coordinator = match self.coordinator.take() {
-            Some(known) => known,
-            None => admin.coordinator_of(group).await.map_err(|error| error.to_string())?,
-        };
+        // A deposed coordinator keeps serving its old offsets. The member's commits and heartbeats find its
+        // successor.
+        let coordinator =
+            log_ends.client().coordinator(&CoordinatorKey::Group(group.as_str().into())).await?;
 
         let stored = admin.stored_at(&coordinator, group).await.map_err(|error| error.to_string())?;
         let committed = stored.into_iter().map(|(key, stored)| (key, stored.offset)).collect();
-        self.coordinator = Some(coordinator);
 
         let listed_at = Instant::now();
         let logs = self.list_sources(log_ends).await?;
@@ -313,5 +310,9 @@ async fn find_gaps(admin: KafkaAdmin, read: ReadOptions, mut offsets: Offsets) -
         }
         reader.leave(&key);
     }
+
+    // The reader has stopped at the end that it has listed itself, which may be an earlier one.
+    let ends: BTreeMap<_, _> = reader.progress().map(|(key, read)| (key, read.high_watermark)).collect();
+    offsets.retain(|key, offsets| ends.get(key).is_some_and(|end| *end >= offsets.end));
     offsets
 }

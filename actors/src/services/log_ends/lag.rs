@@ -15,7 +15,8 @@ use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use tokio::time::{Instant, sleep};
 
-use super::{LogEnds, find_leaders};
+use super::LogEnds;
+use crate::base::tasks::Erase as _;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::log_ends::offset_in;
 use crate::clients::brokers::{BrokerAddress, LEADER_LIFETIME, LeaderConnection};
@@ -97,7 +98,7 @@ impl LagRefresh<'_> {
         let unanswered = self.in_flight.borrow().iter().map(|key| key.broker_id).collect_tree();
 
         self.is_looking_up.set(true);
-        let found = find_leaders(client.clone(), topics, unanswered).await;
+        let found = client.clone().leaders(topics, unanswered).erased().await;
         self.is_looking_up.set(false);
 
         match found {

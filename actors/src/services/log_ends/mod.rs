@@ -5,11 +5,13 @@
 //! * Each leader has a request of its own, so a broker that hangs fails only its own partitions.
 //! * The timers of all partitions of a topic share their requests, and so do the refreshes of the [`lag`].
 //!   Any other caller has its own, so that it waits neither for a turn nor for a request that hangs.
-//! * All leaders are looked up by [`find_leaders`].
+//! * The leaders are looked up at two brokers, and after the call too, because a deposed leader lists an old
+//!   end. Only the lag, which decides nothing, takes one broker's word.
+//! * Empty fetches do not prove that a log has no further record. Only the fetch of [`gaps`] does.
 
+mod gaps;
 mod lag;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,23 +19,22 @@ use std::time::Duration;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::group::start::TopicIdentity;
+use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
 use tokio::time::Instant;
 
 use crate::base::shared_request::SharedRequests;
 use crate::base::supervise::Slot;
-use crate::base::tasks::{Erase as _, Erased};
 use crate::clients::brokers::each_leader::{NoAnswer, ask_each_leader};
 use crate::clients::brokers::log_ends::offset_in;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed, Topics};
 use crate::data::registry::TopicRegistry;
 use crate::services::admin::KafkaAdmin;
 use crate::services::topic_metadata::{PollNow, TopicMetadata};
+pub(crate) use gaps::Tails;
 
-/// How old shared leaders may be. A wrong one only fails a listing, which is repeated.
-const SHARED_LEADERS_MAX_AGE: Duration = Duration::from_millis(500);
-/// The least time between two shared listings of a topic by one leader.
-const SHARED_LISTING_SPACING: Duration = Duration::from_millis(250);
+/// The least time between two shared lookups of a topic, each of which is followed by one listing.
+const SHARED_LOOKUP_SPACING: Duration = Duration::from_millis(250);
 
 const NO_OFFSET_LISTED: &str = "the leader returned no offset";
 
@@ -69,30 +70,26 @@ impl LogEnds {
         registry: Arc<TopicRegistry>,
         metadata: Slot<TopicMetadata>,
     ) -> Self {
-        let lookups = SharedRequests::new(Duration::ZERO);
-        let listings = SharedRequests::new(SHARED_LISTING_SPACING);
+        let lookups = SharedRequests::new(SHARED_LOOKUP_SPACING);
+        let listings = SharedRequests::new(Duration::ZERO);
         Self { client: client.routine(), registry, metadata, lookups, listings }
     }
 
     /// The client, for the other requests of a caller that polls.
-    #[cfg(feature = "state")]
     pub(crate) fn client(&self) -> &ClusterClient {
         &self.client
     }
 
     /// Looks up the leaders of `topics`, which can then be asked about their logs.
     pub(crate) async fn logs_of(&self, topics: Topics, requests: Requests) -> Result<Logs<'_>, String> {
-        let lookup = find_leaders(self.client.clone(), topics.clone(), BTreeSet::new());
+        let asked_at = Instant::now();
+        let lookup = self.client.clone().confirmed_leaders(topics.clone());
 
         let leaders = match requests {
             Requests::Own => lookup.await?,
-            Requests::Shared => {
-                let now = Instant::now();
-                let since = now.checked_sub(SHARED_LEADERS_MAX_AGE).unwrap_or(now);
-                self.lookups.of(topics.clone()).response(since, lookup).await?
-            }
+            Requests::Shared => self.lookups.of(topics.clone()).response(asked_at, lookup).await?,
         };
-        Ok(Logs { service: self, topics, leaders, requests })
+        Ok(Logs { service: self, topics, leaders, requests, asked_at })
     }
 
     /// The high watermark of one log, with retries until the deadline.
@@ -105,7 +102,7 @@ impl LogEnds {
         let client = ClusterClient::new(&self.client.cluster, self.client.options.clone());
         let admin = KafkaAdmin::with(client).with_timeout(deadline - Instant::now());
 
-        let mut ends = admin.log_ends(std::slice::from_ref(key), find_leaders).await;
+        let mut ends = admin.log_offsets(std::slice::from_ref(key), LATEST).await;
         ends.remove(key).transpose()?.flatten().ok_or_else(|| NO_OFFSET_LISTED.to_owned())
     }
 }
@@ -116,6 +113,7 @@ pub(crate) struct Logs<'a> {
     topics: Topics,
     leaders: Arc<Leaders>,
     requests: Requests,
+    asked_at: Instant,
 }
 
 impl Logs<'_> {
@@ -196,7 +194,7 @@ impl Logs<'_> {
             Requests::Own => listing.await,
             Requests::Shared => {
                 let shared = self.service.listings.of((self.topics.clone(), leader.id));
-                shared.response(Instant::now(), listing).await
+                shared.response(self.asked_at, listing).await
             }
         }
     }
@@ -211,16 +209,6 @@ impl Logs<'_> {
 
         others.iter().map(|claim| claim.topic_partition.clone()).collect()
     }
-}
-
-/// Takes one broker's word for the leaders, their epochs and the numbers of partitions. The brokers in
-/// `suspects` are asked last.
-fn find_leaders(
-    client: ClusterClient,
-    topics: Topics,
-    suspects: BTreeSet<i32>,
-) -> Erased<'static, Result<Arc<Leaders>, String>> {
-    client.leaders(topics, suspects).erased()
 }
 
 fn bounds_in(listed: &ListedBounds, key: &TopicPartition) -> Result<Range<i64>, NoAnswer> {

@@ -40,7 +40,8 @@ pub(in super::super) struct Entry {
     /// The value of `Rotation::record_sets` by which the partition should have got records. Until then, its
     /// wait behind other partitions is no stall (`waiting.rs`).
     pub(super) due_by: Option<u64>,
-    /// Whether the partition was added since the rotation last noted which partitions wait.
+    /// Whether the partition was added since the rotation last noted which partitions wait, and has had no
+    /// empty response.
     pub(super) is_new: bool,
 }
 

@@ -66,6 +66,10 @@ pub(super) struct Rotation {
     full: FullQueues,
     /// The number of record sets that have arrived.
     record_sets: u64,
+    /// That number at the last throttled response.
+    record_sets_at_throttling: u64,
+    /// When the last record set arrived.
+    records_arrived: Option<Instant>,
     /// When [`note_waiting`](Self::note_waiting) last visited the partitions.
     waiting_noted: Option<Instant>,
     /// When the first byte of the latest response arrived.

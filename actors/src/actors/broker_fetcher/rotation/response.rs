@@ -27,6 +27,8 @@ pub(in super::super) struct FetchOutcome {
     pub(in super::super) oversize: Vec<FailedPartition>,
     /// Partitions removed because the leader redirected them, each with the id of the preferred replica.
     pub(in super::super) moved: Vec<(Arc<OwnedPartition>, i32)>,
+    /// Whether a chunk has records that an earlier response has shown to exist.
+    has_backlog: bool,
 }
 
 /// The partitions of a response that were read together.
@@ -79,13 +81,17 @@ impl Rotation {
         }
 
         if !outcome.chunks.is_empty() {
-            self.note_waiting();
+            self.note_records(outcome.has_backlog);
         }
         outcome
     }
 
     /// Adapts the fetch sizes to a response that has been applied.
     pub(in super::super) fn response_ended(&mut self, timing: Timing, settings: &FetchSettings) {
+        if timing.is_throttled {
+            self.note_throttling();
+        }
+
         let max_bytes = usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
 
         for Stream { credit, growth, .. } in &mut self.streams {
@@ -144,6 +150,7 @@ impl Rotation {
         let claim = Arc::clone(&entry.assigned.partition);
         match interpret(&key.topic, entry.next, entry.follows, &fetched) {
             PartitionResult::Nothing => {
+                entry.is_new = false;
                 note_end(&claim, &fetched, settings);
                 if entry.next == fetched.high_watermark {
                     claim.found_log_end(entry.next);
@@ -154,6 +161,7 @@ impl Rotation {
                 // noted.
                 let observed = &mut self.streams[entry.stream].growth.last;
                 observed.was_starved |= is_first && claim.queue.is_idle() && entry.is_behind();
+                outcome.has_backlog |= entry.is_behind();
                 observed.bytes += bytes;
                 note_end(&claim, &fetched, settings);
 

@@ -1,6 +1,7 @@
 //! Tells a partition that waits behind other partitions' records from one that the broker passes over.
 //!
-//! On a slow link, one rotation can take longer than the time after which a partition is reported as stalled.
+//! On a slow link or under a quota, one rotation can take longer than the time after which a partition is
+//! reported as stalled.
 
 use std::time::Duration;
 
@@ -15,16 +16,42 @@ const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 /// A response that arrives faster than this has delayed nobody.
 const SLOW_RESPONSE: Duration = Duration::from_millis(250);
 
+/// Throttled responses count as progress for so long after the last records. Others then use up the quota.
+const LONGEST_THROTTLING: Duration = Duration::from_secs(60);
+
 impl Rotation {
-    /// Called when records have arrived. If the response is slow, counts them as progress for the partitions
-    /// with lag that wait behind them, so that those are not reported as stalled.
+    /// Called when records have arrived. They have delayed other partitions if the response is slow, or if
+    /// they are part of a backlog. Records that have just been produced take nobody's place.
+    pub(super) fn note_records(&mut self, has_backlog: bool) {
+        let now = Instant::now();
+        self.records_arrived = Some(now);
+
+        let is_slow = self.response_began.is_some_and(|at| now >= at + SLOW_RESPONSE);
+        if is_slow || has_backlog {
+            self.note_waiting(now);
+        }
+    }
+
+    /// Called for a throttled response. One response can use up the quota of 10 s, and the next two are then
+    /// throttled for as long.
+    pub(super) fn note_throttling(&mut self) {
+        // A large batch needs the front of a response, while small ones fill the rest again and again. So all
+        // record sets between two throttled responses count as one.
+        self.record_sets = self.record_sets.min(self.record_sets_at_throttling + 1);
+        self.record_sets_at_throttling = self.record_sets;
+
+        if self.records_arrived.is_some_and(|at| at.elapsed() < LONGEST_THROTTLING) {
+            self.note_waiting(Instant::now());
+        }
+    }
+
+    /// Counts a delay as progress for the partitions with lag that wait, so that those are not reported as
+    /// stalled.
     ///
     /// With 10 partitions with lag, that lasts for 20 record sets, or two rotations. A partition that has got
     /// nothing by then is being passed over.
-    pub(super) fn note_waiting(&mut self) {
-        let now = Instant::now();
-        let is_slow = self.response_began.is_some_and(|at| now >= at + SLOW_RESPONSE);
-        if !is_slow || self.waiting_noted.is_some_and(|at| now < at + VISIT_INTERVAL) {
+    fn note_waiting(&mut self, now: Instant) {
+        if self.waiting_noted.is_some_and(|at| now < at + VISIT_INTERVAL) {
             return;
         }
         self.waiting_noted = Some(now);

@@ -449,6 +449,11 @@ impl Placements {
         }
     }
 
+    /// The broker from which a partition is being fetched.
+    pub(super) fn fetching_at(&self, partition: &TopicPartition) -> Option<i32> {
+        self.0.get(partition)?.fetching_at()
+    }
+
     /// Whether any partition that matches `selects` is fetched from `broker`.
     pub(super) fn is_fetching_at(&self, broker: i32, selects: impl Fn(&TopicPartition) -> bool) -> bool {
         self.0.iter().any(|(key, placed)| placed.fetching_at() == Some(broker) && selects(key))

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::zk::topic_ids::TopicIds;
 
+use super::ReadUntil;
 use crate::clients::brokers::{ClusterClient, Dispute, Leaders, ReportedId};
 
 /// What the lookups have shown of one topic's id.
@@ -36,10 +37,18 @@ impl Lookup {
     }
 }
 
-/// Looks up the topics of `ids`.
-pub(super) async fn look_up(client: ClusterClient, mut ids: IdHistories) -> Result<Lookup, String> {
+/// Looks up the topics of `ids`, for a read that ends as `until` says.
+pub(super) async fn look_up(
+    client: ClusterClient,
+    mut ids: IdHistories,
+    until: ReadUntil,
+) -> Result<Lookup, String> {
     let topics = ids.keys().cloned().collect_tree();
-    let leaders = client.clone().leaders(topics, BTreeSet::new()).await?;
+    let leaders = if until.ends_with_log() {
+        client.clone().confirmed_leaders(topics).await?
+    } else {
+        client.clone().leaders(topics, BTreeSet::new()).await?
+    };
 
     let mut updates = Vec::new();
     for (topic, history) in ids.iter_mut() {

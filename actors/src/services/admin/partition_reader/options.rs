@@ -42,6 +42,13 @@ pub enum ReadUntil {
     HighWatermark,
 }
 
+impl ReadUntil {
+    /// Whether a leader's word decides where reading ends.
+    pub(super) fn ends_with_log(self) -> bool {
+        matches!(self, Self::LogEnd | Self::HighWatermark)
+    }
+}
+
 /// The options of a [`PartitionReader`](super::PartitionReader). Defaults are in parentheses.
 #[derive(Clone, Debug)]
 #[non_exhaustive]

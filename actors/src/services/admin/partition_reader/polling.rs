@@ -116,7 +116,7 @@ impl PartitionReader {
         self.is_verifying = self.is_unverified;
         self.is_unverified = false;
 
-        let lookup = look_up(self.client.clone(), self.topic_ids.clone());
+        let lookup = look_up(self.client.clone(), self.topic_ids.clone(), self.options.until);
         self.in_flight.push(Box::pin(async { Event::LookedUp(lookup.await) }));
     }
 
@@ -405,6 +405,9 @@ fn take_leader(
         Ok(found) => found,
         Err(why) => return Err(leaderless(state, leaders, why, options)),
     };
+    if options.until.ends_with_log() {
+        leaders.check_undisputed(&state.key).map_err(Failed::Retriable)?;
+    }
     state.check_epoch(led.epoch)?;
 
     state.leader = Some(leader.clone());

@@ -103,8 +103,10 @@ async fn an_old_broker_that_has_just_started_does_not_stop_the_reader() {
 async fn another_broker_is_asked_when_metadata_is_stale() {
     let brokers = brokers();
     let admin = admin(&brokers, "broker-0").await;
+    brokers.set_leader_epoch(&orders(0), 1);
     brokers.freeze_metadata(0);
     brokers.set_leader(&orders(0), Some(1));
+    brokers.set_leader_epoch(&orders(0), 2);
     assert_eq!(during(1, &mut read(&admin).await).await, ["e@4"]);
     assert_eq!(admin.log_offsets(&[orders(0)], LATEST).await[&orders(0)], Ok(Some(5)));
 }

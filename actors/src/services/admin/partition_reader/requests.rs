@@ -190,6 +190,10 @@ pub(super) async fn fetch(
             tokio::time::sleep_until(sent + MIN_EMPTY_INTERVAL).await;
         }
 
+        // A throttled response lacks records that exist, so it must not count as an empty log.
+        if response.head.throttle_ms > 0 {
+            response.partitions.retain(|(_, fetched)| !fetched.records.is_empty() || !fetched.error.is_ok());
+        }
         if is_by_name {
             refuse_other_topics(&mut connection, &mut response.partitions, &lineages).await?;
         }

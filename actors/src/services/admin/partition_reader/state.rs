@@ -543,9 +543,8 @@ impl PartitionState {
         let now = Instant::now();
         let quiet_since = *self.quiet_since.get_or_insert(now);
 
-        let ends_with_log = matches!(until, ReadUntil::LogEnd | ReadUntil::HighWatermark);
         if let Place::At(progress) = self.place
-            && ends_with_log
+            && until.ends_with_log()
             && now.duration_since(quiet_since) >= QUIET_PERIOD
         {
             self.place = Place::End(progress);

@@ -13,6 +13,7 @@ use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::health::{Fault, FaultKind, GRACE, Health};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::discovery::until_discovered;
 use super::goal::Log;
 use super::obstacles::ObstacleTimer;
 use super::timers::{FindDoubtfulOwner, StalledSources};
@@ -294,6 +295,7 @@ impl<'a> MemberJob<'a> {
     async fn run(&mut self) -> Result<OwnOffsets, CatchUpError> {
         let mut offsets = OwnOffsets::Committed;
         let began = clock::millis(clock::now());
+        until_discovered(self.member, |wait| self.report_wait(wait)).await?;
 
         for stage in 0.. {
             let goal = Goal::new(self.member, Scope::Stage(stage));

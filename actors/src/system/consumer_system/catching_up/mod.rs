@@ -7,9 +7,11 @@
 //! | `sources` | lets due timers wait for the sources of a fed topic, through `services::joins` |
 //! | `goal` | compares the member's positions with those ends |
 //! | `job` | also waits for commits, retries and other members, and then ends the member |
+//! | `discovery` | makes a job wait until its member has found the topics of its filter |
 //! | `timers` | makes a job wait for the timers of durable state |
 //! | `obstacles` | finds the faults that end a job |
 
+mod discovery;
 mod elections;
 mod goal;
 mod job;

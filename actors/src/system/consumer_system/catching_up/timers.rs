@@ -134,6 +134,11 @@ async fn doubtful_owner(
         return doubt(first);
     };
 
+    // A deposed coordinator describes the group as it was before this member joined.
+    if !group.members.iter().any(|member| *member.id == *own.member_id) {
+        return doubt(first);
+    }
+
     let others = || group.members.iter().filter(|member| *member.id != *own.member_id);
     doubt(unclaimed.iter().find(|key| !others().any(|member| member.partitions.contains(key)))?)
 }

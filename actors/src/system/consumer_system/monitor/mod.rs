@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`stuck`] | A call of the application that does not return |
 //! | [`stalls`] | A partition that has lag, and receives no records |
+//! | [`tails`] | For that check, the logs whose last batches the cleaner has removed |
 //! | [`settling`] | A partition that has work and finishes none, whatever the reason |
 //! | [`named_topics`] | Missing topics, and co-partitioned topics that are separated |
 //! | [`given_up`] | A high rate of skipped and dead-lettered records, which it only logs |
@@ -21,21 +22,21 @@ mod other_groups;
 mod settling;
 mod stalls;
 mod stuck;
+mod tails;
 mod uncommitted;
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::health::Fault;
 use kafka_troupe_proto::schemas::status::v1::OwnedPartition;
 
 use super::kind::MemberKind;
 use super::life::Life;
 use super::{ConsumerSystem, Parts, Status};
+use crate::services::log_ends::Tails;
 use named_topics::NamedTopics;
 use other_groups::OtherGroups;
 use settling::{Settling, Unsettled};
@@ -125,7 +126,7 @@ impl Monitor {
     }
 
     /// The offsets at the ends of logs from which the cleaner has removed all batches.
-    pub(super) fn compacted_tails(&self, parts: &Parts) -> OrderedMap<TopicPartition, Range<i64>> {
+    pub(super) fn compacted_tails(&self, parts: &Parts) -> Tails {
         self.stalls.compacted_tails(parts)
     }
 }

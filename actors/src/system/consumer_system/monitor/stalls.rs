@@ -4,17 +4,13 @@
 //! are not stalls:
 //! * A slow handler: its partition has records queued or in transit, or waits for a retry or for its stream's
 //!   memory.
-//! * A slow link: the records of other partitions are arriving, and this partition's turn has not come.
+//! * A slow link or a quota: the records of other partitions are arriving, and this partition's turn has
+//!   not come.
 //! * A supervised actor that keeps ending: each of its restarts empties the queue.
 //! * A halted partition, or an expired lease: nothing is meant to be delivered.
 //! * An open transaction under `read_committed`: the end offset is the last stable offset.
-//! * A compacted tail. A batch keeps its last offset, so the position normally reaches the end. If the
-//!   cleaner removed the last batches whole, fetches below the end return nothing until the next append. That
-//!   looks exactly like a broker that cannot read its log, so it is accepted only if the topic's
-//!   configuration says that it is compacted.
+//! * A compacted tail, once [`tails`](super::tails) has proven it.
 
-use std::collections::BTreeSet;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -23,19 +19,20 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::health::GRACE;
 use kafka_troupe_proto::schemas::status::v1 as status;
-use kafka_troupe_proto::zk::{paths, topic};
 use tokio::time::Instant;
 
 use super::Ctx;
-use crate::actors::zk_session::ReadData;
+use super::tails::find_gaps;
 use crate::base::clock;
 use crate::data::registry::OwnedPartition;
-use crate::services::admin::KafkaAdmin;
+use crate::services::log_ends::Tails;
 use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// The interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a wait is checked for a compacted tail. The first check ends before the wait counts as a stall.
+const GAP_CHECK_INTERVAL: Duration = GRACE.saturating_sub(Duration::from_secs(3));
 
 /// The partitions that were waiting for records at the last check.
 #[derive(Default)]
@@ -54,10 +51,10 @@ struct FetchWait {
     began: Instant,
     /// The same moment by the wall clock, for the status.
     since: SystemTime,
-    /// Whether the topic's configuration has shown that it is compacted.
-    is_compacted: bool,
-    /// When to read that configuration next. An outage or a missing ACL may have failed the last read.
-    next_config_read: Instant,
+    /// Whether the cleaner is known to have removed all batches from `position` to `end`.
+    is_gap: bool,
+    /// When that was last checked. An outage, a quota or a missing ACL may have failed the check.
+    gap_checked_at: Option<Instant>,
     /// When a check last found that all fetches fail.
     outage_at: Option<Instant>,
     /// The report, while the wait counts as a stall.
@@ -96,8 +93,8 @@ impl FetchWait {
             end,
             began,
             since,
-            is_compacted: false,
-            next_config_read: began + GRACE / 2,
+            is_gap: false,
+            gap_checked_at: None,
             outage_at: None,
             stall: None,
         })
@@ -123,10 +120,19 @@ impl FetchWait {
         self.claim.log.last_fetch().is_some_and(|at| at.elapsed() < limit)
     }
 
-    /// Whether the cleaner explains the wait: fetches complete, the end has not moved, and the topic is
-    /// compacted.
+    /// Whether the cleaner explains the wait: fetches complete, the end has not moved, and the rest of the
+    /// log is a gap.
     fn is_compacted_tail(&self, limit: Duration) -> bool {
-        self.is_fetched(limit) && self.claim.log.readable_end() == self.end && self.is_compacted
+        self.is_fetched(limit) && self.claim.log.readable_end() == self.end && self.is_gap
+    }
+
+    /// Whether to check for a gap now. Each check needs a new empty response. While all fetches are throttled,
+    /// the checks could otherwise take the whole quota, and the records would never come.
+    fn is_gap_check_due(&self, now: Instant) -> bool {
+        let since = self.gap_checked_at.unwrap_or(self.began);
+        let is_answered = self.claim.log.last_fetch() > Some(since);
+
+        !self.is_gap && is_answered && now >= since + GAP_CHECK_INTERVAL
     }
 
     /// Why the wait is a stall, if it is one.
@@ -197,7 +203,7 @@ impl Stalls {
     }
 
     /// The offsets at the ends of logs from which the cleaner has removed all batches.
-    pub(super) fn compacted_tails(&self, parts: &Parts) -> OrderedMap<TopicPartition, Range<i64>> {
+    pub(super) fn compacted_tails(&self, parts: &Parts) -> Tails {
         let limit = stall_limit(parts);
         let is_tail = |waiting: &FetchWait| {
             let is_answered = waiting.claim.log.last_fetch().is_some_and(|at| at >= waiting.began + limit);
@@ -208,7 +214,7 @@ impl Stalls {
         tails.map(|(key, waiting)| (key.clone(), waiting.position..waiting.end)).collect_tree()
     }
 
-    fn check(&mut self, claiming: &Claiming, ctx: &mut Ctx) {
+    fn check(&mut self, claiming: &Arc<Claiming>, ctx: &mut Ctx) {
         let limit = stall_limit(claiming);
         self.waiting.retain(|_, waiting| {
             let continues = waiting.continues() && claiming.recent_restart(&waiting.claim).is_none();
@@ -217,7 +223,7 @@ impl Stalls {
             continues
         });
 
-        let mut asked_topics = BTreeSet::new();
+        let mut suspects = OrderedMap::<_, Tails>::new();
         let now = Instant::now();
         let is_waiting =
             |claim: &OwnedPartition| waits_at(claim).is_some() && claiming.recent_restart(claim).is_none();
@@ -229,37 +235,29 @@ impl Stalls {
             let is_outage = !waiting.is_fetched(limit) && waiting.claim.problems.fetch_failure().is_some();
             if is_outage {
                 waiting.outage_at = Some(now);
-            } else if !waiting.is_compacted && waiting.next_config_read <= now {
-                waiting.next_config_read = now + GRACE;
-
-                let is_first_of_topic = asked_topics.insert(Arc::clone(&key.topic));
-                if is_first_of_topic {
-                    Self::read_cleanup_policy(claiming, key, ctx);
-                }
+            } else if waiting.is_gap_check_due(now) {
+                waiting.gap_checked_at = Some(now);
+                suspects
+                    .entry(Arc::clone(&key.topic))
+                    .or_default()
+                    .insert(key, waiting.position..waiting.end);
             }
+        }
+
+        for (topic, tails) in suspects {
+            let gaps = fut::wrap_future(find_gaps(Arc::clone(claiming), topic, tails));
+            ctx.spawn(gaps.map(move |gaps, system: &mut ConsumerSystem, _| {
+                system.monitor.stalls.note_gaps(&gaps, now);
+            }));
         }
     }
 
-    /// Finds out whether the partition's topic is compacted. Asks ZooKeeper, and the brokers if that read
-    /// fails.
-    fn read_cleanup_policy(claiming: &Claiming, key: TopicPartition, ctx: &mut Ctx) {
-        let read = claiming.session.send(ReadData { path: paths::topic_config(&key.topic), watch: false });
-        let brokers = KafkaAdmin::with(claiming.client());
-        let name = Arc::clone(&key.topic);
-        let is_compacted = async move {
-            match read.await {
-                Ok(Ok((config, _))) => topic::is_compacted(&config),
-                _ => brokers.is_compacted(&name).await == Ok(true),
+    /// Applies the result of a check that began at `asked_at`. It says nothing about a later wait.
+    fn note_gaps(&mut self, gaps: &Tails, asked_at: Instant) {
+        for key in gaps.keys() {
+            if let Some(waiting) = self.waiting.get_mut(key) {
+                waiting.is_gap |= waiting.began < asked_at;
             }
-        };
-
-        ctx.spawn(fut::wrap_future(is_compacted).map(move |is_compacted, system: &mut ConsumerSystem, _| {
-            // one request serves all partitions of the topic
-            let all = system.monitor.stalls.waiting.iter_mut();
-            for (_, waiting) in all.filter(|(partition, _)| partition.topic == key.topic) {
-                waiting.is_compacted |= is_compacted;
-                waiting.next_config_read = Instant::now() + GRACE;
-            }
-        }));
+        }
     }
 }
