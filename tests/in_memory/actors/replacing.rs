@@ -240,3 +240,24 @@ fn an_actor_that_its_supervisor_restarts_keeps_receiving_records() {
         });
     }
 }
+
+#[test]
+fn a_seek_past_a_reported_record_keeps_earlier_ones_although_the_actor_has_ended() {
+    run(async |cluster| {
+        let script = Script::always(Action::FailTransiently);
+        let actor = script.clone().start();
+        let subscribed = topic().in_flight(InFlight::by_key(2)).send_to(actor.clone().recipient());
+        let member = start(cluster, &[], subscribed).await;
+        cluster.brokers().append_keyed(&orders(0), &[(Some("a"), "earlier"), (Some("b"), "bad")]);
+        sleep(secs(5)).await;
+
+        actor.send(End).await.unwrap();
+        fault_with(&member, "replace_actor or replace_recipient").await;
+        member.seek("orders", 0, 2).await.unwrap();
+
+        let successor = Script::default();
+        member.replace_recipient("orders", successor.clone().start().recipient::<Record>()).await.unwrap();
+        produce(cluster, &["later"]);
+        assert_eq!(sorted(successor.done.settled().await), ["earlier", "later"]);
+    });
+}

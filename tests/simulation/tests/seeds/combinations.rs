@@ -261,3 +261,10 @@ fn many_more_combinations_pass() {
 
     assert_all_meet((first..).take(2_000).chain(rare));
 }
+
+/// The operator seeks past a record with rejected output, just after the application's actor has ended.
+#[test]
+fn a_seek_that_follows_the_advice_loses_nothing_while_the_actor_is_replaced() {
+    let seed = ALL_CHOICES + 82_512;
+    check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), "the operator has given up");
+}

@@ -203,14 +203,16 @@ impl OwnedPartition {
 
     /// The unfinished records that the status names now, or that were named lately.
     pub(crate) fn blocking_inputs(&self) -> impl Iterator<Item = BlockingInput> {
-        self.reported_inputs().filter(|input| self.is_held_up_by(input))
+        // If the application's actor has ended, no record is at fault.
+        self.reported_inputs().filter(|input| !self.credit.has_lost_actor() && self.is_held_up_by(input))
     }
 
     /// The reported record that a seek to `offset` is meant to skip.
     ///
     /// It may have succeeded meanwhile. If 6 has succeeded while 5 is being retried, a seek to 7 must still
     /// count as a skip of 6, which gives up nothing. As a plain seek it would lose both records. Past a
-    /// replayed record, a plain seek would repeat committed output.
+    /// replayed record, a plain seek would repeat committed output. Nor does it matter if the application's
+    /// actor has ended since the report.
     pub(crate) fn input_before(&self, offset: i64) -> Option<BlockingInput> {
         let is_ahead = self.positions.acked() < offset;
         let is_meant = |input: &BlockingInput| is_ahead || input.is_replayed() || self.is_held_up_by(input);
@@ -221,7 +223,8 @@ impl OwnedPartition {
     /// The records that the status names now, or that were named lately.
     fn reported_inputs(&self) -> impl Iterator<Item = BlockingInput> {
         let stopped = self.halts().into_iter().filter_map(|(reason, halt)| {
-            if reason != HaltReason::Failed {
+            // The record at which a stream has found its actor gone has not failed.
+            if reason != HaltReason::Failed || self.credit.has_lost_actor() {
                 return None;
             }
             let offset = halt.offset?;
@@ -238,9 +241,7 @@ impl OwnedPartition {
         };
         let named_lately = named.into_iter().filter(NamedInput::is_recent).map(|named| named.input);
 
-        // If the application's actor has ended, no record is at fault.
-        let candidates = self.refused_output().into_iter().chain(stopped).chain(waiting).chain(named_lately);
-        candidates.filter(|_| !self.credit.has_lost_actor())
+        self.refused_output().into_iter().chain(stopped).chain(waiting).chain(named_lately)
     }
 
     /// The record at `offset`, if the application has received it and has not acknowledged it.
