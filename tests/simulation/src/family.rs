@@ -5,7 +5,8 @@ use std::fmt;
 use clap::ValueEnum;
 
 use crate::{
-    BROKER_SEEDS, CHANGE_SEEDS, COMBINATION_SEEDS, PIPELINE_SEEDS, SERVICE_SEEDS, SHARE_SEEDS, STORE_SEEDS,
+    BROKER_SEEDS, CHANGE_SEEDS, COMBINATION_SEEDS, END_SEEDS, PIPELINE_SEEDS, SERVICE_SEEDS, SHARE_SEEDS,
+    STORE_SEEDS,
 };
 
 /// A range of seeds with the same kind of run. Within its family, each seed has a number from 0 on.
@@ -41,6 +42,8 @@ pub enum Family {
     Share,
     /// An application with its own store.
     Stores,
+    /// Tables, jobs and a join, which must know the ends of logs under a quota and beside a deposed broker.
+    Ends,
 }
 
 impl Family {
@@ -72,6 +75,7 @@ impl Family {
             Self::Combinations => COMBINATION_SEEDS,
             Self::Share => SHARE_SEEDS,
             Self::Stores => STORE_SEEDS,
+            Self::Ends => END_SEEDS,
         }
     }
 }

@@ -9,13 +9,15 @@
 //! | `combinations` | `combinations` | The results of each way to consume, with each feature |
 //! | `sharing` | `share` | The locks of a share group |
 //! | `storing` | `stores` | The application's own store |
+//! | `ends` | `ends` | That tables, jobs and timers have seen all that a log held |
 //!
-//! Every seed runs on the testkit's `Simulation`. The last three families also take their processes, their
+//! Every seed runs on the testkit's `Simulation`. The last four families also take their processes, their
 //! faults and their shrinking from it.
 #![deny(missing_docs)]
 
 mod advice;
 mod combinations;
+mod ends;
 mod family;
 mod findings;
 mod member_log;
@@ -26,6 +28,7 @@ mod storing;
 mod whole_group;
 
 pub use combinations::{ALL_CHOICES, COMBINATION_SEEDS, Choice, choices_of, unmet_pairs};
+pub use ends::END_SEEDS;
 pub use family::{Family, command_for, name_of};
 pub use findings::Counts;
 pub use member_log::MemberLog;

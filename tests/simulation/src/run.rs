@@ -11,6 +11,7 @@ use troupe_ways::{Group, Way};
 
 use crate::INJECTED_PANIC;
 use crate::combinations::{self, COMBINATION_SEEDS, Choice};
+use crate::ends::{self, END_SEEDS};
 use crate::family::name_of;
 use crate::findings::{Counts, Findings};
 use crate::member_log::MemberLog;
@@ -120,6 +121,7 @@ fn simulation(seed: u64, log: MemberLog, last_findings: Arc<Mutex<Findings>>) ->
 
 async fn run_application(run: &Run, seed: u64, log: MemberLog) -> Findings {
     match seed {
+        END_SEEDS.. => Box::pin(ends::run(run, seed, log)).await,
         STORE_SEEDS.. => Box::pin(storing::run(run, seed, log)).await,
         SHARE_SEEDS.. => Box::pin(sharing::run(run, seed, log)).await,
         COMBINATION_SEEDS.. => Box::pin(combinations::run(run, seed, log)).await,

@@ -1,6 +1,7 @@
 //! Runs the simulation on fixed seeds. The long run adds seeds from `TROUPE_SEED` on.
 
 mod combinations;
+mod ends;
 mod selection;
 mod sharing;
 mod storing;

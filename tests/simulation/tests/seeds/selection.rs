@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use troupe_simulation::{ALL_CHOICES, COMBINATION_SEEDS, STORE_SEEDS, command_for, run};
 
 /// The families, in the order of their ranges of absolute seeds.
-const FAMILIES: [&str; 15] = [
+const FAMILIES: [&str; 16] = [
     "zookeeper",
     "brokers",
     "zookeeper-changes",
@@ -21,6 +21,7 @@ const FAMILIES: [&str; 15] = [
     "combinations",
     "share",
     "stores",
+    "ends",
 ];
 
 fn sim(arguments: &str) -> Command {
@@ -70,7 +71,7 @@ fn a_name_selects_fresh_seeds_with_all_choices() {
 
 #[test]
 fn fresh_seeds_rotate_through_all_families() {
-    let seeds = selected_by("--seeds 15");
+    let seeds = selected_by("--seeds 16");
 
     for family in FAMILIES {
         assert!(seeds.iter().any(|seed| seed.starts_with(&format!("{family} "))), "no {family} in {seeds:?}");
