@@ -51,7 +51,7 @@ impl MemoryBrokers {
 
         state.connections.retain(|connection| !connection.task.is_finished());
         state.connections.push(Connection { broker, client: client.to_owned(), process, task });
-        Ok(client_end)
+        Ok(super::link::with_round_trip(client_end, state.producing.round_trip))
     }
 }
 

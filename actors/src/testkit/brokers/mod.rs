@@ -36,6 +36,7 @@ mod followers;
 mod generation;
 mod groups;
 mod handle;
+mod link;
 mod list_offsets;
 mod log;
 mod metadata;

@@ -4,13 +4,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::messages as wire;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::produce::magic_of;
+use kafka_troupe_proto::kafka::records::{DecodeOptions, RecordBatches};
 use wire::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use wire::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse};
 
 use super::entries::{self, MAGIC};
 use super::producers::Admission;
@@ -18,6 +22,8 @@ use super::{Fate, MemoryBrokers, NO_OFFSET, NO_TIMESTAMP, State, UNKNOWN_TOPIC_O
 
 /// The first version of Produce that carries record batches, and with them transactions.
 const WITH_BATCHES: i16 = 3;
+/// The first version whose response names the invalid records of a batch (KIP-467).
+const WITH_RECORD_ERRORS: i16 = 8;
 
 /// Receives the partition and base offset of an append.
 pub(super) type Observer = Arc<dyn Fn(&TopicPartition, i64) + Send + Sync>;
@@ -29,7 +35,11 @@ pub(super) struct Producing {
     refused: BTreeMap<Arc<str>, i16>,
     /// The `max.message.bytes` of the topics that have a limit.
     limits: BTreeMap<Arc<str>, usize>,
+    /// The topics that reject records without a key.
+    keyed: BTreeSet<Arc<str>>,
     last_producer_id: i64,
+    /// See [`MemoryBrokers::set_round_trip`].
+    pub(super) round_trip: Duration,
 }
 
 impl Producing {
@@ -63,6 +73,12 @@ impl MemoryBrokers {
     pub fn set_max_message_bytes(&self, topic: &str, bytes: usize) {
         self.state().producing.limits.insert(topic.into(), bytes);
         self.set_topic_config(topic, "max.message.bytes", &bytes.to_string());
+    }
+
+    /// Makes `topic` reject each batch in which a record has no key, as a compacted topic does.
+    #[doc(hidden)]
+    pub fn require_keys(&self, topic: &str) {
+        self.state().producing.keyed.insert(topic.into());
     }
 
     /// Returns the `acks` values of all Produce requests so far; -1 means all in-sync replicas.
@@ -123,8 +139,15 @@ impl State {
                 .with_base_offset(NO_OFFSET)
                 .with_log_append_time_ms(NO_TIMESTAMP);
 
+            let keyless = match &data.records {
+                Some(records) if self.producing.keyed.contains(topic.name.as_str()) => without_key(records),
+                _ => Vec::new(),
+            };
+
             let response = if let Fate::RefuseProduce(code, message) = writing.fate {
                 response.with_error_code(code).with_error_message(Some(message.into()))
+            } else if !keyless.is_empty() {
+                rejecting_keyless(response, &keyless, writing.version)
             } else {
                 match self.append_to_partition(writing, &topic.name, data) {
                     Ok(base_offset) => response.with_base_offset(base_offset),
@@ -193,6 +216,35 @@ impl State {
         }
         Ok(base_offset)
     }
+}
+
+/// The indexes of the records that have no key, in the first batch of a record set.
+fn without_key(records: &Bytes) -> Vec<i32> {
+    let mut batches = RecordBatches::new(records.clone(), 0, DecodeOptions::default());
+    let Some(Ok(batch)) = batches.next_batch(&mut Decompressor::default()) else { return Vec::new() };
+
+    let mut cursor = batch.records();
+    let records = std::iter::from_fn(|| cursor.next()?.ok()).zip(0..);
+    records.filter(|(record, _)| record.key(&batch.payload).is_none()).map(|(_, index)| index).collect()
+}
+
+/// Rejects a batch for the records at these indexes (`LogValidator.validateKey`). Before Kafka 2.4, a broker
+/// calls the whole batch corrupt.
+fn rejecting_keyless(
+    response: PartitionProduceResponse,
+    indexes: &[i32],
+    version: i16,
+) -> PartitionProduceResponse {
+    if version < WITH_RECORD_ERRORS {
+        return response.with_error_code(ErrorCode::CorruptMessage.code());
+    }
+
+    let errors = indexes.iter().map(|index| {
+        BatchIndexAndErrorMessage::default()
+            .with_batch_index(*index)
+            .with_batch_index_error_message(Some("a compacted topic needs a key".into()))
+    });
+    response.with_error_code(ErrorCode::InvalidRecord.code()).with_record_errors(errors.collect())
 }
 
 /// Calls the observer for each partition that has succeeded.
