@@ -18,7 +18,7 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 pub struct Copying {
     /// The offsets in the source store. Negative values count as absent.
     pub from: Offsets,
-    /// The offsets in the target store.
+    /// The offsets in the target store. Negative values count as absent.
     pub to: Offsets,
     /// Members in ZooKeeper.
     pub members: Vec<String>,
@@ -52,7 +52,8 @@ impl Copying {
     pub fn plan(&self) -> Result<BTreeMap<TopicPartition, Step>, Vec<TopicPartition>> {
         let from = || self.from.iter().filter(|(_, offset)| **offset >= 0);
 
-        let is_one_sided = |key: &TopicPartition| self.owners.contains_key(key) && !self.to.contains_key(key);
+        let is_one_sided =
+            |key: &TopicPartition| self.owners.contains_key(key) && self.in_target(key).is_none();
         let one_sided: Vec<_> = from().map(|(key, _)| key).filter(|key| is_one_sided(key)).cloned().collect();
         if !self.members.is_empty() && !one_sided.is_empty() {
             return Err(one_sided);
@@ -61,13 +62,16 @@ impl Copying {
         Ok(from().map(|(key, offset)| (key.clone(), self.step(key, *offset))).collect_tree())
     }
 
+    fn in_target(&self, key: &TopicPartition) -> Option<i64> {
+        self.to.get(key).copied().filter(|offset| *offset >= 0)
+    }
+
     fn step(&self, key: &TopicPartition, offset: i64) -> Step {
-        let in_target = self.to.get(key).copied().filter(|in_target| *in_target >= 0);
         let has_members = !self.members.is_empty();
         // An owner node in a group without members is left over, and nobody commits under it.
         let owner = if has_members { self.owners.get(key) } else { None };
 
-        match (in_target, owner) {
+        match (self.in_target(key), owner) {
             (Some(in_target), _) if in_target == offset => Step::Same,
             (_, Some(owner)) => Step::Owned(owner.clone()),
             (Some(_), None) if has_members => Step::InUse,
@@ -119,6 +123,8 @@ mod tests {
         let copying = Copying { from: offsets([9, 5, 7]), to: offsets([9]), ..Copying::default() };
         let refused = with_members(copying.clone(), &[0, 1]).plan();
         assert_eq!(refused, Err(vec![TopicPartition::new("t", 1)]));
+        let with_minus_1 = Copying { to: offsets([9, -1]), ..copying.clone() };
+        assert_eq!(with_members(with_minus_1, &[0, 1]).plan(), refused);
         // members without partitions and owner nodes without members do not prevent a copy
         assert!(with_members(copying.clone(), &[]).plan().is_ok());
         let left_over = Copying { members: Vec::new(), ..with_members(copying, &[1]) };
