@@ -36,6 +36,14 @@ impl TlsClient {
         };
         // rustls would let any of them issue certificates.
         roots.retain(|der| x509(der).is_some_and(|certificate| is_authority(&certificate)));
+        if let Some(store) = &contents.truststore
+            && roots.is_empty()
+        {
+            return Err(store.error(
+                "contains no CA, and the ZooKeeper client cannot trust a server's own certificate, such as \
+                 a self-signed one of keytool; issue the servers' certificates from a CA, and add that CA",
+            ));
+        }
 
         let identity = match &contents.keystore {
             Some(keystore) if !self.ignores_keystore(keystore) => {

@@ -147,6 +147,18 @@ async fn a_java_key_store_without_a_key_matters_only_if_the_server_needs_one() {
     }
 }
 
+#[cfg(feature = "zookeeper-secure")]
+#[tokio::test]
+async fn zookeeper_is_told_that_a_certificate_of_keytool_is_no_authority() {
+    let keys = Keys::shared();
+    let store = format!("-alias own -keystore own.p12 -storepass {PASSWORD}");
+    keys.keytool(&format!("-genkeypair -keyalg EC -dname CN=localhost -ext san=dns:localhost {store}"));
+    keys.keytool(&format!("-exportcert -rfc -file own.pem {store}"));
+
+    let why = TlsClient::new(&trusting("own.pem")).export().await.err().expect("a refusal");
+    assert!(why.contains("own.pem") && why.contains("no CA") && why.contains("self-signed"), "{why}");
+}
+
 #[tokio::test]
 async fn an_unusable_store_is_named_with_its_problem() {
     let keys = Keys::shared();

@@ -149,11 +149,8 @@ impl Login {
     fn failure(&self, security: &ZooKeeperSecurity, error: Error) -> Failure {
         let why = match (error, &self.sasl) {
             (Error::SessionExpired, _) if self.has_session() => return Failure::Expired,
-            (Error::AuthFailed, Some(Credentials { username, setting, .. })) => {
-                format!(
-                    "the server rejected the SASL login of {username}; check the user and password in \
-                     {setting}"
-                )
+            (Error::AuthFailed, Some(sasl)) => {
+                format!("the server rejected the SASL login of {}; check {}", sasl.username, to_check(sasl))
             }
             (Error::AuthFailed, None) if security.digest.is_some() => DIGEST_REJECTED.to_owned(),
             (Error::AuthFailed, None) => LOGIN_REQUIRED.to_owned(),
@@ -169,7 +166,7 @@ impl Login {
     pub(super) fn likely_causes(&self) -> String {
         let mut causes = Vec::new();
         if let Some(sasl) = &self.sasl {
-            causes.push(format!("the user and password in {}", sasl.setting));
+            causes.push(to_check(sasl));
         }
         if self.tls.is_some() {
             let certificate = "that the server's certificate has subject alternative names and is issued by \
@@ -179,6 +176,21 @@ impl Login {
 
         format!("the connection ended during each login; check {}", causes.join(", and "))
     }
+}
+
+/// Names the credentials of a failed SASL login, and why the right ones may fail.
+///
+/// Java hashes a user or a password in Latin-1 if all its characters fit, as RFC 2831 requires. The library
+/// always hashes UTF-8, so the two agree on `password` and `pässword€`, but not on `pässword`.
+fn to_check(credentials: &Credentials) -> String {
+    let is_hashed_differently = |text: &str| !text.is_ascii() && text.chars().all(|c| c <= '\u{ff}');
+    let mut advice = format!("the user and password in {}", credentials.setting);
+
+    if is_hashed_differently(&credentials.username) || is_hashed_differently(credentials.password.expose()) {
+        advice += " (one has characters beyond ASCII, which ZooKeeper hashes as Latin-1 and this client as \
+                   UTF-8; change it to ASCII)";
+    }
+    advice
 }
 
 /// The library's copy of the certificates that a [`TlsClient`] has loaded.
@@ -235,5 +247,29 @@ impl Tls {
             *self = renewed;
         }
         self.options.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_login_names_the_letters_that_java_hashes_in_another_encoding() {
+        for (user, password, is_named) in [
+            ("billing", "pässword", true),
+            ("bücher", "password", true),
+            ("billing", "password", false),
+            ("billing", "pässword€", false),
+        ] {
+            let security = ZooKeeperSecurity::default().sasl(ZooKeeperSasl::digest_md5(user, password));
+            let login = Login::new(&security).await.unwrap();
+            let Failure::Rejected(rejection) = login.failure(&security, Error::AuthFailed) else { panic!() };
+
+            for why in [rejection, login.likely_causes()] {
+                assert_eq!(why.contains("Latin-1"), is_named, "{why}");
+                assert!(!why.contains("pässword"), "{why}");
+            }
+        }
     }
 }
