@@ -97,7 +97,8 @@ impl<D> fmt::Debug for Subscription<D> {
 }
 
 impl Subscription {
-    /// Subscribes to one topic.
+    /// Subscribes to one topic. The start refuses a name that no topic can have, such as librdkafka's pattern
+    /// `^feed-.*`; use [`matching`](Self::matching) for that.
     pub fn topic(name: impl Into<String>) -> Self {
         Self::topics([name])
     }

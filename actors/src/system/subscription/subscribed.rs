@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::producer::{TOPIC_NAME_RULE, is_topic_name};
 use kafka_troupe_proto::zk::registration::Subscription;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 use kafka_troupe_proto::{LetterFormat, Then};
@@ -197,11 +198,20 @@ fn check_topics(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), String> 
             }
             Topics::Named(names) => {
                 for name in names {
+                    check_name(name)?;
+
                     let is_new = named.insert(name);
                     if !is_new {
                         return Err(format!("topic {name} is subscribed to twice"));
                     }
                 }
+            }
+            // Only the comma of a repetition is left in a filter's pattern.
+            Topics::Matching(filter) if uses_zookeeper && filter.pattern().contains(',') => {
+                return Err(format!(
+                    "{topics}: in ZooKeeper, other members take each comma for `|`, and cannot read this \
+                     filter; write a repetition without one, such as `aa?` for `a{{1,2}}`"
+                ));
             }
             Topics::Matching(_) if uses_zookeeper && all.len() > 1 => {
                 return Err(format!(
@@ -219,6 +229,20 @@ fn check_topics(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), String> 
     }
 
     Ok(())
+}
+
+/// Refuses a name that no topic can have, for which the member would wait for ever.
+fn check_name(name: &str) -> Result<(), String> {
+    let why = match name {
+        "." | ".." => "Kafka allows no topic of this name",
+        _ if !is_topic_name(name) => TOPIC_NAME_RULE,
+        _ => return Ok(()),
+    };
+
+    Err(format!(
+        "topic {name:?}: {why}; pass a pattern to Subscription::matching, and several names to \
+         Subscription::topics"
+    ))
 }
 
 /// Checks that the subscriptions work with `troupe.exactly.once`.

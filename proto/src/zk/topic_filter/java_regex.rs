@@ -248,15 +248,17 @@ impl Translation<'_> {
         }
     }
 
-    /// Translates `{n}` after its `{`. A filter cannot have `{n,}` or `{n,m}`, since its commas mean `|`.
+    /// Translates `{n}`, `{n,}` or `{n,m}` after its `{`.
     fn counted(&mut self) -> Translated<()> {
-        let count = self.consume_while(char::is_ascii_digit);
+        let least = self.consume_while(char::is_ascii_digit);
+        let comma = if self.consume(',') { "," } else { "" };
+        let most = self.consume_while(char::is_ascii_digit);
         let is_closed = self.consume('}');
-        if count.is_empty() || !is_closed {
-            return invalid("a repetition must have the form {n} (a comma means `|` in a topic filter)");
+        if least.is_empty() || !is_closed {
+            return invalid("a repetition must have the form {n}, {n,} or {n,m}");
         }
 
-        self.quantifier(&format!("{{{count}}}"))
+        self.quantifier(&format!("{{{least}{comma}{most}}}"))
     }
 
     fn open_group(&mut self) -> Translated<()> {

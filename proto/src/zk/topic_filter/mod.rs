@@ -5,7 +5,9 @@
 
 mod java_regex;
 
-use regex::Regex;
+use std::sync::LazyLock;
+
+use regex::{Captures, Regex};
 use thiserror::Error;
 
 /// Kafka's internal topics, which `exclude.internal.topics` (default true) excludes from wildcard
@@ -63,8 +65,10 @@ pub enum TopicFilterError {
 }
 
 impl TopicFilter {
-    /// Allows the topics whose whole name matches `filter`. Commas mean `|`, and spaces and surrounding
-    /// quotes are removed.
+    /// Allows the topics whose whole name matches `filter`. Spaces and surrounding quotes are removed.
+    ///
+    /// A comma means `|`, except in a repetition such as `{1,3}`. A ZooKeeper group and a bridge refuse such
+    /// a repetition, because the Scala consumer replaces that comma too.
     pub fn white_list(filter: &str) -> Result<Self, TopicFilterError> {
         Self::new(Kind::WhiteList, filter)
     }
@@ -102,11 +106,19 @@ impl TopicFilter {
 /// Normalises a filter as the old consumer does: trims it, replaces `,` with `|`, and removes spaces and
 /// surrounding quotes.
 ///
-/// As a result, a filter cannot match a comma, and `{1,3}` is an error.
+/// Only the comma of a repetition such as `{1,3}` stays, where the old consumer would fail.
 pub(crate) fn normalise(filter: &str) -> String {
+    // The escapes are matched so that `\{` begins no repetition, whereas `\\{` does.
+    static COMMA_OR_KEPT: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r",|\\[\\{]|\{[0-9]+,[0-9]*\}").expect("this fixed pattern is valid"));
+
     // Java's `String.trim` removes every character up to U+0020.
     let trimmed = filter.trim_matches(|c: char| c <= ' ');
-    let alternatives = trimmed.replace(',', "|").replace(' ', "");
+    let without_spaces = trimmed.replace(' ', "");
+    let alternatives = COMMA_OR_KEPT.replace_all(&without_spaces, |found: &Captures<'_>| match &found[0] {
+        "," => "|".to_owned(),
+        kept => kept.to_owned(),
+    });
 
     alternatives.trim_matches(['\'', '"']).to_owned()
 }

@@ -31,6 +31,23 @@ fn filters_are_normalised_as_the_old_consumer_does() {
 }
 
 #[test]
+fn a_comma_in_a_repetition_stays() {
+    for (filter, normal) in [
+        (r"t-\d{1,2},u", r"t-\d{1,2}|u"),
+        ("a{2, }, b{1 , 3}", "a{2,}|b{1,3}"),
+        (r"\{1,2}", r"\{1|2}"),
+        (r"\\{1,2}", r"\\{1,2}"),
+        ("[{],[}]", "[{]|[}]"),
+    ] {
+        assert_eq!([normalise(filter), normalise(normal)], [normal; 2]);
+    }
+
+    let topics = ["t-", "t-1", "t-12", "t-123"];
+    assert_eq!(topics.map(|topic| matches(r"t-\d{1,2}", topic)), [false, true, true, false]);
+    assert_eq!(topics.map(|topic| matches(r"t-\d{2,}?", topic)), [false, false, true, true]);
+}
+
+#[test]
 fn the_whole_name_must_match() {
     assert!(!matches("t", "t1") && !matches("t", "xt") && matches("t.*", "t1"));
     assert!(!matches("a|b", "ab") && matches("^a$|b", "a"));
@@ -136,7 +153,7 @@ fn unsupported_constructs_are_rejected() {
 
 #[test]
 fn what_java_refuses_is_refused() {
-    let repetitions = ["*a", "a**", "a{1,3}", "a{2,}", "a{", "|*", "(*a)", "(?i)*"];
+    let repetitions = ["*a", "a**", "a{3,1}", "a{,2}", "a{1,2,3}", "a{1|2}", "a{", "|*", "(*a)", "(?i)*"];
     let groups = ["(", "a)", "(?", "(?<1>a)", "(?<n>a)(?<n>b)", "(?y)", "(?i"];
     let classes = ["[a", "[", "[]", "[^]", "[z-a]", r"[a-\d]"];
     let escapes = [r"a\", r"\y", r"\x4", r"\u004"];
