@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_troupe_proto::config::{
-    ConsumerConfig, Effect, Parsed, Property, PropertyNotice, producer_properties, properties,
-    registry_properties, security_properties,
+    ConsumerConfig, Effect, Parsed, Property, PropertyNotice, Treatment, check_file, producer_properties,
+    properties, registry_properties, security_properties,
 };
 
 use super::{assert_generated, read};
@@ -177,12 +177,14 @@ fn tables_of_members() -> String {
     assert!(applied.is_empty(), "add {:?} to SUBJECTS", applied.keys());
     text += &section("Security", security_properties());
     text += &section("Schema registry", registry_properties());
-    text += "\n## Ignored properties of the Scala consumer\n\n| Property | Warning |\n|---|---|\n";
+    text += "\n## Ignored properties of the Scala consumer\n\n| Property | Reason |\n|---|---|\n";
     let ignored = Vec::from_iter(properties().filter(|it| it.effect == Effect::None));
     for alike in ignored.chunk_by(|one, other| one.about == other.about) {
         let keys = Vec::from_iter(alike.iter().map(|it| it.key)).join("`, `");
+        let in_broker_group =
+            check_file(&format!("{}={}\nbootstrap.servers=b", alike[0].key, alike[0].default));
         let scope =
-            if is_ignored("kafka", alike[0].key, alike[0].default) { "" } else { ", only with ZooKeeper" };
+            if in_broker_group[0].treatment == Treatment::NotNeeded { "" } else { ", only with ZooKeeper" };
         text += &format!("| `{keys}`{scope} | {} |\n", alike[0].about);
     }
     text

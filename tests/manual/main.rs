@@ -3,6 +3,7 @@
 mod chart;
 mod compiler_errors;
 mod configuration;
+mod environment;
 mod excerpts;
 mod guides;
 mod links;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 
 use super::producer::keys::advice_for_member;
-use super::property::{Known, keys};
+use super::property::{Known, is_key_of_any_client, keys};
 use super::security::alias_of;
 use super::strays::Previous;
 use super::{
@@ -21,6 +21,8 @@ pub(super) struct Variables {
     by_key: BTreeMap<String, (String, Secret)>,
     /// The keys whose value is not UTF-8.
     not_unicode: Vec<String>,
+    /// The values of all properties that have a reference, which may be one to a variable.
+    pub with_references: Vec<Secret>,
 }
 
 impl ConsumerConfig {
@@ -37,8 +39,9 @@ impl ConsumerConfigBuilder {
     /// `sasl` and `auto_commit_enable` override the variables of their settings in either order, and an
     /// invalid variable always fails the build.
     ///
-    /// An unknown variable causes a warning, unless it is empty, `prefix` is empty, or Kubernetes sets it for
-    /// a service, like `KAFKA_PORT` and `KAFKA_SERVICE_HOST`.
+    /// An unknown variable causes a warning, unless it is empty, `prefix` is empty, a property refers to it
+    /// as in `${env:KAFKA_PASSWORD}`, or Kubernetes sets it for a service, like `KAFKA_PORT` and
+    /// `KAFKA_SERVICE_HOST`.
     pub fn env(self, prefix: &str) -> Self {
         self.variables(prefix, std::env::vars_os())
     }
@@ -96,7 +99,8 @@ impl ConsumerConfigBuilder {
         self
     }
 
-    /// Removes and returns the variables, without those that a later call has overridden.
+    /// Removes and returns the variables, without those that a later call has overridden. One that only
+    /// supplies the value of a reference no longer counts as an unknown key.
     pub(super) fn take_variables(&mut self) -> Variables {
         let mut variables = std::mem::take(&mut self.variables);
         variables.by_key.retain(|key, (_, value)| {
@@ -104,11 +108,26 @@ impl ConsumerConfigBuilder {
             latest_text == Some(value)
         });
 
+        for (key, (name, _)) in &variables.by_key {
+            let refers_to_it = |value: &Secret| self.providers.refers_to_variable(value.expose(), name);
+            let is_unknown = matches!(Known::of(key), Known::No) && !is_key_of_any_client(key);
+
+            if is_unknown && variables.with_references.iter().any(refers_to_it) {
+                self.given.remove(key);
+                self.forget(key);
+            }
+        }
+
         variables
     }
 }
 
 impl Variables {
+    /// Whether a variable has set `key`.
+    pub(super) fn has_set(&self, key: &str) -> bool {
+        self.by_key.contains_key(key)
+    }
+
     /// Makes errors and warnings name their variables, and refuses values that are not UTF-8.
     pub(super) fn name_in(&self, problems: &mut Vec<ConfigError>, report: &mut [PropertyNotice]) {
         let Some(prefix) = &self.prefix else { return };

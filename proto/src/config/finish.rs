@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use super::property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, Known};
+use super::coordination::keys::REFRESH_INTERVAL;
+use super::property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, Known, PropertyValue};
 use super::security::ZooKeeperUse;
 use super::{
     BOOTSTRAP_SERVERS, ConfigError, ConsumerConfigBuilder, Coordination, Effect, Parsed, PropertyNotice,
@@ -13,10 +14,28 @@ use super::{
 
 /// Replaces an interval of zero, which other clients allow and which would keep a timer busy.
 const SHORT_INTERVAL: Duration = Duration::from_millis(100);
+/// The default of `metadata.max.age.ms` in the property table, which is filled in only later.
+const DEFAULT_METADATA_MAX_AGE: Duration = Duration::from_secs(5);
+/// The most that `socket.timeout.ms` is raised above `fetch.wait.max.ms`.
+const TIME_FOR_RESPONSE: Duration = Duration::from_secs(5);
+
+/// All that a builder has found.
+pub(super) struct Finished {
+    /// The configuration, which is valid only if there are no problems.
+    pub parsed: Parsed,
+    pub problems: Vec<ConfigError>,
+    /// The notices that are no warnings, because their settings change nothing.
+    pub unneeded: Vec<PropertyNotice>,
+}
 
 impl ConsumerConfigBuilder {
     /// Returns the configuration, which is valid only if there are no errors.
-    pub(super) fn finish(mut self) -> (Parsed, Vec<ConfigError>) {
+    pub(super) fn finish(self) -> (Parsed, Vec<ConfigError>) {
+        let Finished { parsed, problems, .. } = self.finish_in_full();
+        (parsed, problems)
+    }
+
+    pub(super) fn finish_in_full(mut self) -> Finished {
         // Read the values that had to wait for other properties.
         let variables = self.take_variables();
         let broker_list_alias = self.apply_broker_list();
@@ -31,15 +50,18 @@ impl ConsumerConfigBuilder {
         aliases.extend(broker_list_alias);
         self.apply_java_auto_commit();
         self.check_zero_commit_interval();
+        self.reread(REFRESH_INTERVAL, Self::limit_metadata_age);
         self.replace_zero_intervals();
         self.default_adaptive_fetching();
         self.refuse_misspellings();
+        let unneeded = self.take_unneeded(&variables);
 
         // Fill in the defaults of the table, and check the values.
         let mut report = std::mem::take(&mut self.notices);
         let is_strict = self.strict;
-        let (config, mut problems) = self.resolve(security);
+        let (mut config, mut problems) = self.resolve(security);
         problems.extend(checks::across(&config));
+        config.socket_timeout = config.socket_timeout.max(timeout_for_fetch(config.fetch_wait_max));
 
         // Make the messages name the keys and variables that the user wrote.
         coordination::name_aliases(&mut problems, &aliases);
@@ -49,7 +71,7 @@ impl ConsumerConfigBuilder {
         }
         variables.name_in(&mut problems, &mut report);
 
-        (Parsed { config, report }, problems)
+        Finished { parsed: Parsed { config, report }, problems, unneeded }
     }
 
     /// Returns the security settings, and a notice for each security property without effect. If the settings
@@ -136,6 +158,25 @@ impl ConsumerConfigBuilder {
         }
     }
 
+    /// Applies librdkafka's `topic.metadata.refresh.interval.ms`, which only shortens Troupe's intervals.
+    ///
+    /// There, `metadata.max.age.ms` is the lifetime of a cache. Beside an interval of 10 s it may be a day,
+    /// for which a new partition must not wait.
+    fn limit_metadata_age(&mut self, text: &str) -> Result<(), String> {
+        // A value below 1 turns the refreshes off.
+        let Some(interval) = Option::<Duration>::parse(text)?.filter(|time| !time.is_zero()) else {
+            return Ok(());
+        };
+
+        let age = self.metadata_max_age.unwrap_or(DEFAULT_METADATA_MAX_AGE);
+        self.metadata_max_age = Some(age.min(interval));
+
+        if !self.given.contains_key("troupe.filter.max.age.ms") {
+            self.filter_max_age = self.filter_max_age.map(|default| default.min(interval));
+        }
+        Ok(())
+    }
+
     /// Replaces intervals of zero with [`SHORT_INTERVAL`].
     fn replace_zero_intervals(&mut self) {
         for interval in [
@@ -161,6 +202,14 @@ impl ConsumerConfigBuilder {
             self.fetch_adaptive_max_bytes.get_or_insert(0);
         }
     }
+}
+
+/// The shortest timeout that leaves time for the response to a fetch which the broker has held for `wait`.
+///
+/// librdkafka adds the whole `socket.timeout.ms` to the wait, so its users may give both the same value. Each
+/// fetch of fewer than `fetch.min.bytes` would then time out, and those records would never arrive.
+fn timeout_for_fetch(wait: Duration) -> Duration {
+    wait.saturating_add(wait.min(TIME_FOR_RESPONSE))
 }
 
 /// Whether the table declares `key` as a property that Troupe ignores.

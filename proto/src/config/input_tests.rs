@@ -210,7 +210,7 @@ fn a_frameworks_prefix_gets_the_name_to_write() {
     assert!(warnings("kafka.sasl.jaas.config=a")[0].ends_with("did you mean sasl.jaas.config?"));
     assert!(warnings("spring.kafka.consumer.group-id=a")[0].ends_with("did you mean group.id?"));
     assert_eq!(
-        warnings("client.dns.lookup=default"),
+        warnings("client.dns.lookup=resolve_canonical_bootstrap_servers_only"),
         [
             "Property client.dns.lookup is not valid: all addresses of a name are tried, and a bootstrap server is \
              never replaced by its canonical name"

@@ -46,6 +46,7 @@ mod security;
 mod sources;
 mod strays;
 mod table;
+mod unneeded;
 
 pub use crate::servers::{BootstrapServers, ServerAddress, ServerError};
 pub use crate::zk::broker::SecurityProtocol;
@@ -151,6 +152,9 @@ impl ConsumerConfig {
 impl ConsumerConfigBuilder {
     /// Makes all unknown, obsolete and ignored properties errors instead of warnings. A misspelled one is an
     /// error in any case.
+    ///
+    /// A setting causes neither if it asks for what Troupe does anyway, like `acks=all`, or cannot change a
+    /// result, a limit or security, like `statistics.interval.ms`.
     pub fn strict(mut self) -> Self {
         self.strict = true;
         self
@@ -176,6 +180,9 @@ impl ConsumerConfigBuilder {
         // protocol. Both may be set later, so such a value is deferred.
         let has_reference = value.contains("${");
         let has_listener_prefix = key == BOOTSTRAP_SERVERS && value.contains("://");
+        if has_reference {
+            self.variables.with_references.push(value.into());
+        }
 
         // Security properties are kept as text, and resolve their own references.
         let is_parsed_at_once = matches!(known, Known::Property(_) | Known::JavaAutoCommit);
@@ -297,3 +304,5 @@ fn explained(value: &str, why: String) -> String {
 mod input_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod unneeded_tests;

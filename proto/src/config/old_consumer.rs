@@ -88,6 +88,7 @@ pub(super) const NEVER_ACTED_ON: &[(&str, &str)] = &[
         "retry.backoff.ms",
         "Java consumer property; use refresh.leader.backoff.ms, or offsets.channel.backoff.ms for commits",
     ),
+    ("queued.max.messages.kbytes", "librdkafka property; use troupe.queued.max.bytes"),
     ("group.instance.id", "Java consumer property; use consumer.id"),
     ("group.protocol", "Java consumer property; ZooKeeper coordinates this group, see troupe.coordination"),
     ("group.remote.assignor", "Java consumer property; use partition.assignment.strategy"),

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::coordination::keys::{ALIASES, MEMBERSHIP, ignored, lookup};
+use super::coordination::keys::{ALIASES, MEMBERSHIP, REFRESH_INTERVAL, ignored, lookup};
 use super::errors::PropertyNotice;
 use super::nearest::{nearest, unprefixed};
 use super::offset_reset::OffsetReset;
@@ -115,7 +115,7 @@ pub(super) fn keys<'a>() -> impl Iterator<Item = &'a str> {
     let of_other_clients = ALIASES.iter().copied().chain(ignored()).map(|(key, _)| -> &'a str { key });
     let of_security = security::names().chain(security::registry_names());
 
-    in_table.chain(of_other_clients).chain(of_security)
+    in_table.chain(of_other_clients).chain([REFRESH_INTERVAL]).chain(of_security)
 }
 
 /// Whether Troupe, Kafka's own consumers and producers, or librdkafka have this key.

@@ -15,6 +15,7 @@ use crate::input::{FileKind, GARBLED, is_garbled};
 use crate::secrets::without_credentials;
 
 const PROVIDERS: &str = "config.providers";
+const LINE_BREAKS: [char; 2] = ['\r', '\n'];
 
 // The simple class names of Kafka's own providers.
 const ENV_CLASS: &str = "EnvVarConfigProvider";
@@ -53,6 +54,16 @@ impl Providers {
     /// Replaces references, and refuses unknown providers so that no reference is sent as a password.
     pub fn resolve_or_refuse(&self, value: &str) -> Result<String, String> {
         self.replace(value, UnknownProvider::Refuse)
+    }
+
+    /// Whether `value` has a reference to this environment variable.
+    pub fn refers_to_variable(&self, value: &str, variable: &str) -> bool {
+        let after_openings = value.split("${").skip(1);
+        let mut references = after_openings.filter_map(|rest| rest.split_once('}')?.0.split_once(':'));
+
+        references.any(|(name, argument)| {
+            self.class(name) == Some(ENV_CLASS) && split_path(argument) == ("", variable)
+        })
     }
 
     /// Replaces each `${name:argument}`, and trims the result. A `${name:` that is not closed before the next
@@ -146,6 +157,9 @@ impl Providers {
     }
 
     /// Reads an environment variable, if the options of the provider `name` allow it.
+    ///
+    /// A single line loses its line break, which `echo` adds to a secret and which would end a quoted JAAS
+    /// option. Several lines keep their last, so that two PEM texts can follow each other.
     fn read_variable(&self, name: &str, variable: &str) -> Result<String, String> {
         const ALLOWED: &str = "param.allowlist.pattern";
         let shown = without_credentials(variable);
@@ -156,8 +170,11 @@ impl Providers {
             return Err(format!("{PROVIDERS}.{name}.{ALLOWED} does not allow the variable {shown:?}"));
         }
 
-        std::env::var(variable)
-            .map_err(|_| format!("the environment variable {shown:?} is not set, or is not UTF-8"))
+        let text = std::env::var(variable)
+            .map_err(|_| format!("the environment variable {shown:?} is not set, or is not UTF-8"))?;
+
+        let line = text.trim_end_matches(LINE_BREAKS);
+        Ok(if line.contains(LINE_BREAKS) { text } else { line.to_owned() })
     }
 
     /// Reads the last value of `key` in a properties file, if the options of the provider `name` allow it.
@@ -178,7 +195,7 @@ impl Providers {
             return Err(format!("{} {GARBLED}", without_credentials(&path.to_string_lossy())));
         }
 
-        Ok(content.trim_end_matches(['\r', '\n']).to_owned())
+        Ok(content.trim_end_matches(LINE_BREAKS).to_owned())
     }
 
     /// Reads a file, if the options of the provider `name` allow it. An empty list of paths allows all.

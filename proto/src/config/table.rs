@@ -368,7 +368,8 @@ declare! {
         }
         socket_timeout: Duration {
             "socket.timeout.ms", "milliseconds", default "30000", check checks::millis::<1>;
-            "The connect and request timeout for brokers. At least `fetch.wait.max.ms`."
+            "The connect and request timeout for brokers. It must be at least `fetch.wait.max.ms`, and is \
+             raised to leave a fetch's response as long again, or 5 s if that is less."
         }
 
         // ---- Fetches and queues ----

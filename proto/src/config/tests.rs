@@ -251,7 +251,7 @@ fn properties_without_effect_are_reported_by_name() {
             "Property fetcher.backoff.ms is not valid: obsolete Kafka 0.7 property with no replacement"
         ]
     );
-    let notices = notices("fetch.max.bytes=1\nkafka.metrics.reporters=x.Y\nfetch.max.bytes=2");
+    let notices = notices("fetch.max.bytes=1\nsocket.receive.buffer.bytes=9\nfetch.max.bytes=2");
     assert_eq!(notices.len(), 2);
     assert!(notices[0].starts_with("Property fetch.max.bytes is ignored: "));
 }
@@ -447,7 +447,7 @@ fn a_store_or_a_credential_needs_a_security_protocol() {
         assert_eq!(notices(&format!("{line}\nsecurity.protocol=PLAINTEXT")).len(), 1, "{line}");
     }
 
-    assert_eq!(notices("sasl.password=\nsasl.mechanism=PLAIN").len(), 2);
+    assert_eq!(notices("sasl.password=\nsasl.mechanism=PLAIN").len(), 1);
 }
 
 #[test]

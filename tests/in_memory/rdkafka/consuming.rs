@@ -339,9 +339,11 @@ fn large_backlog(cluster: &TestCluster, count: usize) {
 /// `queued.min.messages`, `queued.max.messages.kbytes`
 #[test]
 fn the_byte_limit_bounds_the_prefetched_records() {
-    for (property, is_bounded) in
-        [(("queued.max.messages.kbytes", "1024"), false), (("troupe.queued.max.bytes", "1048576"), true)]
-    {
+    for (property, is_bounded) in [
+        (("queued.min.messages", "1"), false),
+        (("queued.max.messages.kbytes", "1024"), true),
+        (("troupe.queued.max.bytes", "1048576"), true),
+    ] {
         follow(&[property], async |cluster| {
             large_backlog(cluster, 40);
             let (member, mut stream) = pull(cluster, &[]).await;

@@ -16,6 +16,9 @@ pub const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
 /// The name of `bootstrap.servers` in librdkafka and in the old producer.
 pub const BROKER_LIST: &str = "metadata.broker.list";
 pub const FETCH_MAX_BYTES: &str = "fetch.max.bytes";
+pub const QUEUED_KBYTES: &str = "queued.max.messages.kbytes";
+/// librdkafka's interval between refreshes of metadata. It applies under every coordination.
+pub const REFRESH_INTERVAL: &str = "topic.metadata.refresh.interval.ms";
 
 /// The properties of a membership in a broker group. ZooKeeper coordination treats them as unknown keys,
 /// whatever their values.
@@ -57,6 +60,7 @@ pub const ALIASES: &[(&str, &str)] = &[
     ("fetch.max.wait.ms", "fetch.wait.max.ms"),
     ("request.timeout.ms", "socket.timeout.ms"),
     ("retry.backoff.ms", "refresh.leader.backoff.ms"),
+    (QUEUED_KBYTES, "troupe.queued.max.bytes"),
 ];
 
 /// The defaults without ZooKeeper that differ from those in the property table. They are texts for
@@ -128,8 +132,7 @@ const IGNORED: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "a subscription never creates a topic"),
     ("enable.partition.eof", "no event marks the end of a partition; use partition_caught_up or run_to_end"),
     ("debug log_level log.connection.close", "Troupe logs through the `tracing` crate"),
-    ("topic.metadata.refresh.interval.ms", "use metadata.max.age.ms"),
-    ("queued.min.messages queued.max.messages.kbytes fetch.queue.backoff.ms", "use troupe.queued.max.bytes"),
+    ("queued.min.messages fetch.queue.backoff.ms", "use troupe.queued.max.bytes"),
     ("default.api.timeout.ms", "use offsets.channel.socket.timeout.ms and offsets.commit.max.retries"),
     (
         "receive.buffer.bytes send.buffer.bytes socket.send.buffer.bytes",

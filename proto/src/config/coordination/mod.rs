@@ -8,7 +8,7 @@ pub(super) mod keys;
 use std::time::Duration;
 
 use self::keys::*;
-use super::property::{Known, parse_default};
+use super::property::{AUTO_COMMIT, Known, parse_default};
 use super::{
     AssignmentStrategy, Assignor, BOOTSTRAP_SERVERS, ConfigError, ConsumerConfig, ConsumerConfigBuilder,
     Coordination, GroupProtocol, IsolationLevel, OffsetReset, OffsetsStorage, PropertyNotice,
@@ -426,6 +426,7 @@ impl ConsumerConfigBuilder {
         }
 
         // `enable.auto.commit` is applied below, as one of the aliases.
+        self.refuse_contradicted_auto_commit();
         self.java_auto_commit = None;
 
         let mut applied = Vec::new();
@@ -451,7 +452,29 @@ impl ConsumerConfigBuilder {
             self.fetch_message_max_bytes = Some(partition_bytes.min(response_bytes));
         }
 
+        // As in librdkafka, the unit is 1,000 bytes, and one partition's fetch may exceed the limit.
+        if applied.iter().any(|alias| alias.key == QUEUED_KBYTES)
+            && let Some(kbytes @ 1..) = self.queued_max_bytes
+        {
+            let bytes = kbytes.saturating_mul(1000).min(i32::MAX as u32);
+            let partition_bytes = self.fetch_message_max_bytes.unwrap_or(DEFAULT_FETCH_MESSAGE_MAX_BYTES);
+            self.queued_max_bytes = Some(bytes.max(partition_bytes));
+        }
+
         applied
+    }
+
+    /// Refuses the text `auto.commit.enable=true` beside `enable.auto.commit=false`. Java and librdkafka obey
+    /// the latter, so the program may rely on it, and automatic commits could pass records that it has not
+    /// stored yet.
+    fn refuse_contradicted_auto_commit(&mut self) {
+        let is_turned_on = self.auto_commit_enable == Some(true) && self.text_of(AUTO_COMMIT).is_some();
+
+        if is_turned_on && self.java_auto_commit == Some(Ok(false)) {
+            let why = "conflicts with enable.auto.commit=false, which Java and librdkafka obey; remove one \
+                       of them";
+            self.record(AUTO_COMMIT, Err(why.to_owned()));
+        }
     }
 
     /// Sets `property` to the text that was given for `key`, if any. `key` is the property or an alias of it.

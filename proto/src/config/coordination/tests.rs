@@ -90,7 +90,7 @@ fn a_java_consumers_file_is_applied_without_warnings() {
     assert_eq!((config.fetch_message_max_bytes, config.fetch_response_max_bytes), (800, 800));
     assert_eq!(
         [config.fetch_wait_max, config.socket_timeout, config.refresh_leader_backoff],
-        [500, 700, 50].map(ms)
+        [500, 1000, 50].map(ms)
     );
     assert!(check_file(&format!("{KAFKA}\n{text}")).iter().all(|it| it.treatment == Treatment::ActedOn));
 }
@@ -252,4 +252,49 @@ fn a_key_that_would_change_a_guarantee_gets_a_warning_that_says_what_differs() {
     }
     let strict = ConsumerConfig::builder().group_id("g").properties(KAFKA).strict();
     assert!(strict.auto_commit_interval(Duration::ZERO).auto_commit_enable(true).build().is_ok());
+}
+
+#[test]
+fn librdkafkas_limit_for_prefetched_records_is_applied() {
+    let queued = |text: &str| config(KAFKA, text).queued_max_bytes;
+
+    assert_eq!(queued("queued.max.messages.kbytes=4096"), 4_096_000);
+    assert_eq!(queued("queued.max.messages.kbytes=1"), 1 << 20, "one partition's fetch may exceed it");
+    assert_eq!(queued("queued.max.messages.kbytes=1\nfetch.max.bytes=5000"), 5000);
+    assert_eq!(queued("queued.max.messages.kbytes=2147483647"), i32::MAX as u32);
+    assert_eq!(queued("queued.max.messages.kbytes=4096\ntroupe.queued.max.bytes=2000000"), 2_000_000);
+
+    let why = read(KAFKA, "queued.max.messages.kbytes=0").unwrap_err();
+    assert!(why.starts_with("property `queued.max.messages.kbytes`: 0 is less than 1"), "{why}");
+}
+
+#[test]
+fn metadata_is_refreshed_at_least_as_often_as_librdkafka_would() {
+    for (text, expected) in [
+        ("10000\nmetadata.max.age.ms=86400000", [10_000, 10_000]),
+        ("10000\ntroupe.filter.max.age.ms=70000", [5000, 70_000]),
+        ("10000", [5000, 10_000]),
+        ("1000", [1000, 1000]),
+        ("3600000", [5000, 300_000]),
+        ("-1", [5000, 300_000]),
+    ] {
+        let text = format!("topic.metadata.refresh.interval.ms={text}");
+        let Parsed { config, report } = read(KAFKA, &text).unwrap();
+
+        assert_eq!([config.metadata_max_age, config.filter_max_age], expected.map(ms), "{text}");
+        assert_eq!(report, []);
+        assert_eq!(check_file(&format!("{text}\n{KAFKA}"))[0].treatment, Treatment::ActedOn);
+    }
+}
+
+#[test]
+fn the_old_name_does_not_turn_on_commits_that_the_new_name_turns_off() {
+    let both = "enable.auto.commit=false\nauto.commit.enable=true";
+    let why = read(KAFKA, both).unwrap_err();
+    assert!(why.starts_with("property `auto.commit.enable`: conflicts with enable.auto.commit"), "{why}");
+
+    // The Scala consumer knows only the old name, and a typed method is the program's own decision.
+    assert!(config(ZOOKEEPER, both).auto_commit_enable);
+    let typed = ConsumerConfig::builder().group_id("g").properties(KAFKA).auto_commit_enable(true);
+    assert!(typed.property("enable.auto.commit", "false").build().unwrap().auto_commit_enable);
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use super::coordination::keys::{
     ALIASES, BRIDGE_DEFAULTS, CLIENT_ID_WITHOUT_GROUP, DEFAULTS, IGNORED_IN_SHARE_GROUP,
-    IGNORED_WITHOUT_GROUP, MEMBERSHIP, lookup,
+    IGNORED_WITHOUT_GROUP, MEMBERSHIP, REFRESH_INTERVAL, lookup,
 };
 use super::errors::{BACKSLASH, advice_for_0_7_key, alternative_to};
+use super::finish::Finished;
 use super::java_properties;
 use super::old_consumer::{DIFFERENT, is_old, old_default};
 use super::property::{AUTO_COMMIT, Effect, JAVA_AUTO_COMMIT, Known, advice, keys, properties};
@@ -142,6 +143,7 @@ type Line = (usize, Result<(String, String), ConfigError>);
 struct BuiltFile<'a> {
     parsed: Parsed,
     problems: Vec<ConfigError>,
+    unneeded: Vec<PropertyNotice>,
     /// The number of the last line that sets each key. That line is the one that applies.
     last_lines: BTreeMap<&'a str, usize>,
 }
@@ -158,8 +160,8 @@ impl<'a> BuiltFile<'a> {
             }
         }
 
-        let (parsed, problems) = builder.finish();
-        Self { parsed, problems, last_lines }
+        let Finished { parsed, problems, unneeded } = builder.finish_in_full();
+        Self { parsed, problems, unneeded, last_lines }
     }
 
     /// Judges the line that sets `key`, which errors and warnings call `shown_key`.
@@ -179,9 +181,15 @@ impl<'a> BuiltFile<'a> {
         if refusals.is_empty() { if_valid } else { Verdict::new(Treatment::Refused, refusals.join("; ")) }
     }
 
-    /// Judges a key by its warning, or else by the coordination, without regard to errors.
+    /// Judges a key by its notice, or else by the coordination, without regard to errors.
     fn judge_valid(&self, key: &str) -> Verdict {
-        match self.parsed.report.iter().find(|notice| notice.key() == key) {
+        let is_about_key = |notice: &&PropertyNotice| notice.key() == key;
+        let unneeded = self.unneeded.iter().find(is_about_key);
+
+        match unneeded.or_else(|| self.parsed.report.iter().find(is_about_key)) {
+            Some(PropertyNotice::NotValid { .. }) if unneeded.is_some() => {
+                Verdict::new(Treatment::NotNeeded, advice(key).unwrap_or_default())
+            }
             Some(PropertyNotice::NotActedOn { about, .. }) => Verdict::new(Treatment::NotNeeded, *about),
             Some(PropertyNotice::Differs { about, .. }) => {
                 Verdict::new(Treatment::ActedOnDifferently, *about)
@@ -276,6 +284,10 @@ impl Verdict {
 fn treated(key: &str, coordination: Coordination) -> (Treatment, String) {
     if coordination != Coordination::Zookeeper && MEMBERSHIP.contains(&key) {
         return (Treatment::ActedOn, String::new());
+    }
+
+    if key == REFRESH_INTERVAL {
+        return (Treatment::ActedOn, "applied as an upper limit of metadata.max.age.ms".to_owned());
     }
 
     if !coordination.uses_zookeeper() {

@@ -3,7 +3,7 @@
 //! - An applied property is read into the settings.
 //! - A restricted property is an error while its protocol or mechanism is in use, unless its value asks for
 //!   what Troupe does anyway.
-//! - A harmless property is ignored with a warning.
+//! - A harmless property is ignored, with a warning only if it would replace a part of the login or of TLS.
 
 use std::sync::LazyLock;
 
@@ -316,6 +316,11 @@ pub(in crate::config) fn alias_of(key: &str) -> Option<&'static str> {
 /// Why a property is harmless, if it is.
 pub(super) fn harmless(key: &str) -> Option<&'static str> {
     HARMLESS.iter().find(|(keys, _)| is_listed(keys, key)).map(|(_, why)| *why)
+}
+
+/// Whether a property is harmless, and needs no warning either.
+pub(in crate::config) fn is_unneeded(key: &str) -> bool {
+    harmless(key).is_some() && !matches!(key, "sasl.kerberos.kinit.cmd" | "ssl.secure.random.implementation")
 }
 
 /// The switch that a key stands for. A switch is a property that turns on TLS or SASL.

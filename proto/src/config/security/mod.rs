@@ -13,7 +13,7 @@ mod tls;
 mod zookeeper;
 
 pub use keys::security_properties;
-pub(super) use keys::{alias_of, is_known, names};
+pub(super) use keys::{alias_of, is_known, is_unneeded, names};
 pub use oauth::{OAuthConfig, OAuthToken, TokenCallback, TokenEndpoint, TokenSource};
 pub(super) use read::{SecurityBuilder, ZooKeeperUse};
 pub(super) use registry::names as registry_names;

@@ -341,12 +341,13 @@ fn harmless_and_unused_settings_cause_only_a_warning() {
         ("<sasl>GSSAPI|sasl.kerberos.kinit.cmd=/bin/kinit", "from the keytab"),
         ("ssl.key.password=${env:TROUPE_UNSET}", "unencrypted"),
         ("<tls>ssl.keystore.password=hunter2", "do not need it"),
-        ("kafka.csv.metrics.dir=${env:TROUPE_UNSET}", "is ignored"),
         ("<tls>sasl.login.class=com.x.Login", "do not use SASL"),
     ] {
         assert!(read(case).unwrap().report[0].to_string().contains(warning), "{case}");
         assert_eq!(check_file(&file(case)).pop().unwrap().treatment, Treatment::NotNeeded);
     }
+
+    assert_eq!(read("kafka.csv.metrics.dir=${env:TROUPE_UNSET}").unwrap().report, []);
 }
 
 #[test]

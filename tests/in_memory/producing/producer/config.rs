@@ -80,7 +80,8 @@ fn every_key_of_other_producers_is_applied_or_answered() {
         match with("").property(key, "77").build_producer() {
             Ok(config) => {
                 let shown = format!("{config:?}");
-                assert!(shown != default && !shown.contains("NotValid"), "{key}");
+                let is_unneeded = with("").property(key, "any text").strict().build_producer().is_ok();
+                assert!((shown != default || is_unneeded) && !shown.contains("NotValid"), "{key}");
             }
             Err(errors) => assert_eq!(errors.problems()[0].property(), Some(key)),
         }
