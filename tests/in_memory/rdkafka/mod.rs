@@ -3,7 +3,9 @@
 
 mod administering;
 mod consuming;
+mod porting;
 mod producing;
+mod services;
 mod topic_admin;
 
 use std::collections::BTreeSet;
@@ -25,9 +27,13 @@ fn every_row_has_a_test() {
     let bodies = tables.split("---|\n").skip(1);
     let rows =
         bodies.flat_map(|body| body.lines().map_while(|row| row.strip_prefix("| ")?.split(" | ").next()));
-    let sources =
-        [include_str!("administering.rs"), include_str!("consuming.rs"), include_str!("producing.rs")]
-            .concat();
+    let sources = [
+        include_str!("administering.rs"),
+        include_str!("consuming.rs"),
+        include_str!("porting.rs"),
+        include_str!("producing.rs"),
+    ]
+    .concat();
     let lines = Vec::from_iter(sources.lines());
     let tests =
         lines.windows(2).filter(|pair| pair[1] == "#[test]").filter_map(|pair| pair[0].strip_prefix("/// "));
