@@ -112,3 +112,18 @@ fn only_a_variable_that_a_reference_names_may_set_no_property() {
     assert_eq!(refused_keys(with("client.id=${env:CARGO_PKG_NAME}", "CARGO_PKG")), ["pkg"]);
     assert_eq!(refused_keys(with("client.id=${other:CARGO_PKG_NAME}", "CARGO_PKG_NAME")), ["pkg.name"]);
 }
+
+#[test]
+fn a_producer_accepts_only_the_values_that_describe_it() {
+    let class = |name| format!("org.apache.kafka.common.serialization.{name}Serializer");
+
+    for (key, accepted, refused) in [
+        ("socket.receive.buffer.bytes", "0", "4096"),
+        ("queue.buffering.max.messages", "0", "1000"),
+        ("metadata.cluster.check.enable", "false", "true"),
+        ("value.serializer", class("ByteArray").as_str(), class("Long").as_str()),
+    ] {
+        let builds = |value| strict(KINDS[4], "").property(key, value).build_producer().is_ok();
+        assert!(builds(accepted) && !builds(refused), "{key}");
+    }
+}

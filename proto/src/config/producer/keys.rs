@@ -150,7 +150,7 @@ pub const ANSWERS: &[Answer] = &[
     ),
     warn(
         "queue.buffering.max.messages buffer.memory.allocation.strategy message.copy.max.bytes",
-        "",
+        "0",
         "records are copied to a buffer whose only limit is buffer.memory",
     ),
     warn(
@@ -165,7 +165,11 @@ pub const ANSWERS: &[Answer] = &[
         "",
         "the producer spreads records without a key; to choose their partition, call Outgoing::partition",
     ),
-    warn("key.serializer value.serializer", "", "pass bytes to Outgoing, for example from an avro::Encoder"),
+    warn(
+        "key.serializer value.serializer",
+        "org.apache.kafka.common.serialization.ByteArraySerializer",
+        "pass bytes to Outgoing, for example from an avro::Encoder",
+    ),
     warn(
         "delivery.report.only.error produce.offset.report",
         "",
@@ -192,7 +196,8 @@ pub const ANSWERS: &[Answer] = &[
     ),
     warn("topic.blacklist", "", "a producer also writes to these topics; deny that with an ACL"),
     warn("api.version.request.timeout.ms bootstrap.resolve.timeout.ms", "", "use request.timeout.ms"),
-    warn("socket.receive.buffer.bytes", "", "the operating system sizes socket buffers"),
+    warn("socket.receive.buffer.bytes", "0", "the operating system sizes socket buffers"),
+    warn("metadata.cluster.check.enable", "false", "a producer does not check the id of the cluster"),
     warn(
         "receive.message.max.bytes socket.blocking.max.ms socket.max.fails broker.address.ttl",
         "",
