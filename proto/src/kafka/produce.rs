@@ -88,6 +88,20 @@ pub struct ProducedTopic {
     pub partitions: Vec<ProducedBatch>,
     /// From version 8: the explanations of errors, by partition.
     pub messages: Vec<(i32, Arc<str>)>,
+    /// From version 8: the records for which batches were rejected (KIP-467).
+    pub record_errors: Vec<RecordError>,
+}
+
+/// A record that has caused the rejection of its batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordError {
+    /// Partition number.
+    pub partition: i32,
+    /// The record's index in its batch.
+    pub index: i32,
+    /// The broker's explanation.
+    pub message: Option<Arc<str>>,
 }
 
 /// The result for one batch.
@@ -195,15 +209,21 @@ fn read_topic(version: i16, reader: &mut Reader) -> Result<ProducedTopic, WireEr
 
     let least = if version >= LOG_APPEND_TIME_FROM { MIN_TIMED_PARTITION_BYTES } else { MIN_PARTITION_BYTES };
     let mut messages = Vec::new();
+    let mut record_errors = Vec::new();
     let partitions = reader.array("ProduceResponse.responses.partition_responses", least, |reader| {
         let batch = read_batch(version, reader)?;
-        if let Some(message) = read_error_message(version, reader)? {
-            messages.push((batch.partition, message));
+        if version < ERROR_MESSAGES_FROM {
+            return Ok(batch);
         }
+
+        record_errors.extend(read_record_errors(batch.partition, reader)?);
+        let message =
+            reader.nullable_string("ProduceResponse.responses.partition_responses.error_message")?;
+        messages.extend(message.map(|message| (batch.partition, message)));
         Ok(batch)
     })?;
 
-    Ok(ProducedTopic { topic, partitions, messages })
+    Ok(ProducedTopic { topic, partitions, messages, record_errors })
 }
 
 /// Reads a partition's response up to its error messages.
@@ -225,21 +245,9 @@ fn read_batch(version: i16, reader: &mut Reader) -> Result<ProducedBatch, WireEr
     Ok(batch)
 }
 
-/// Reads the rest of a partition's response. Returns the error message of its first rejected record, or of
-/// its batch.
-fn read_error_message(version: i16, reader: &mut Reader) -> Result<Option<Arc<str>>, WireError> {
-    if version < ERROR_MESSAGES_FROM {
-        return Ok(None);
-    }
-
+fn read_record_errors(partition: i32, reader: &mut Reader) -> Result<Vec<RecordError>, WireError> {
     let what = "ProduceResponse.responses.partition_responses.record_errors";
-    let record_messages = reader.array(what, MIN_RECORD_ERROR_BYTES, |reader| {
-        reader.i32(what)?; // batch_index
-        reader.nullable_string(what) // batch_index_error_message
-    })?;
-    let batch_message =
-        reader.nullable_string("ProduceResponse.responses.partition_responses.error_message")?;
-
-    let first_record_message = record_messages.into_iter().flatten().next();
-    Ok(first_record_message.or(batch_message))
+    reader.array(what, MIN_RECORD_ERROR_BYTES, |reader| {
+        Ok(RecordError { partition, index: reader.i32(what)?, message: reader.nullable_string(what)? })
+    })
 }

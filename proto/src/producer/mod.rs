@@ -5,11 +5,14 @@
 //! # Rules
 //! * A record is retried until it is stored or its sender stops waiting ([`Producer::retain`]).
 //! * The records of one sender reach each partition in order. A rejected record delays only its own sender.
+//!   Those of the [impatient sender](Producer::with_impatient_sender) are dropped instead.
 //! * A batch with an unknown outcome is sent again unchanged, so that the broker recognises it. A broker
 //!   remembers five batches per producer and partition, so no more are ever unconfirmed.
 //! * Batches change only under a new epoch, which begins at sequence 0. Brokers keep the epoch per partition,
 //!   and accept a higher one from any producer without a transactional id (KIP-360). If a broker refuses
 //!   that, a new producer id replaces each new epoch.
+//! * A broker gets its batches in *rounds*, which have at most one batch of each partition. The caller
+//!   divides a round among requests within the [`RequestLimit`], because only it knows the compressed sizes.
 //! * A partition whose leader refuses compression gets its batches without it.
 //! * Without a producer id, a partition has one batch in flight: a retry can duplicate records, but none
 //!   overtakes another.
@@ -26,6 +29,8 @@ mod outgoing;
 pub mod pace;
 mod partition;
 mod problem;
+mod rejections;
+mod request_limit;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -43,6 +48,7 @@ pub use outgoing::encoded_records;
 pub use outgoing::{IntoField, Outgoing, TOPIC_NAME_RULE, is_topic_name};
 use partition::Partition;
 pub use problem::OutputProblem;
+pub use request_limit::RequestLimit;
 use topic::Topic;
 
 use crate::kafka::records::Sequence;
@@ -50,13 +56,13 @@ use crate::{Compression, Partitioner, TopicPartition, backoff};
 
 /// A larger record could overflow the lengths of the protocol.
 pub const LARGEST_RECORD: usize = 1 << 30;
-/// The most unanswered requests per broker, and unconfirmed batches per partition.
+/// The most unanswered rounds per broker, and unconfirmed batches per partition.
 const IN_FLIGHT: usize = 5;
 /// The default and largest size of a batch before compression: half of what brokers and consumers accept by
 /// default.
 pub const BATCH_BYTES: usize = 512 << 10;
-/// A request takes no further batch at this size.
-const REQUEST_BYTES: usize = 4 << 20;
+/// A round takes no further batch at this size.
+const ROUND_BYTES: usize = 4 << 20;
 const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
 /// How long after the cluster has refused a producer id the producer does without one, before it may ask
 /// again.
@@ -101,6 +107,8 @@ pub struct Sending {
     pub is_legacy: bool,
     /// The partition has stored a batch with a sequence, so none of its leaders is older than Kafka 0.11.
     pub has_sequences: bool,
+    /// An earlier attempt may have stored the batch.
+    pub is_in_doubt: bool,
 }
 
 /// What became of a batch.
@@ -109,6 +117,12 @@ pub enum Outcome {
     /// All in-sync replicas have the batch, at this offset if the broker named it.
     Stored(Option<i64>),
     Failed(OutputProblem),
+    /// The batch has invalid records. `named` has the problems of those that the broker has named, by their
+    /// indexes.
+    Rejected {
+        problem: OutputProblem,
+        named: BTreeMap<usize, OutputProblem>,
+    },
     /// A failure that healthy brokers cause too, such as closing an idle connection. The first needs no
     /// backoff.
     Stale(OutputProblem),
@@ -124,7 +138,7 @@ pub enum Effect {
     LookUp(Arc<str>),
     /// Request a producer id, for [`Producer::identified`].
     Identify,
-    /// Send a request after the broker's earlier ones, for [`Producer::answered`].
+    /// Send a round after the broker's earlier ones, for [`Producer::answered`].
     Produce {
         broker: i32,
         batches: Vec<Sending>,
@@ -134,8 +148,8 @@ pub enum Effect {
         partition: TopicPartition,
         offset: Option<i64>,
     },
-    /// An attempt has failed and will be repeated. `tickets` has the affected records, in order for each
-    /// sender.
+    /// An attempt has failed and will be repeated, except for rejected records of the impatient sender.
+    /// `tickets` has the affected records, in order for each sender.
     Failed {
         topic: Arc<str>,
         tickets: Vec<Ticket>,
@@ -181,6 +195,9 @@ struct Shared {
     codec: Compression,
     /// The size of a full batch.
     batch_bytes: usize,
+    request_limit: RequestLimit,
+    /// See [`Producer::with_impatient_sender`].
+    impatient_sender: Option<u64>,
     /// No broker has refused an epoch that the producer has chosen itself.
     raises_epochs: bool,
     first_backoff_ms: u64,
@@ -260,10 +277,10 @@ impl Backoff {
 pub struct Producer {
     shared: Shared,
     topics: BTreeMap<Arc<str>, Topic>,
-    /// For each broker, the partitions of its unanswered requests.
-    requests: BTreeMap<i32, VecDeque<Vec<TopicPartition>>>,
-    /// Numbers the requests, for [`Partition::last_request`].
-    request_number: u64,
+    /// For each broker, the partitions of its rounds whose batches have no outcome yet.
+    rounds: BTreeMap<i32, VecDeque<VecDeque<TopicPartition>>>,
+    /// Numbers the rounds, for [`Partition::last_round`].
+    round_number: u64,
 }
 
 /// A partition that has batches to send, and its leader.
@@ -278,19 +295,30 @@ impl Producer {
             now: 0,
             partitioner,
             codec,
-            batch_bytes: BATCH_BYTES,
+            batch_bytes: RequestLimit::DEFAULT.batch_bytes(),
+            request_limit: RequestLimit::DEFAULT,
+            impatient_sender: None,
             raises_epochs: true,
             first_backoff_ms,
             producer_id: ProducerId::UNKNOWN,
             effects: Vec::new(),
             transaction: None,
         };
-        Self { shared, topics: BTreeMap::new(), requests: BTreeMap::new(), request_number: 0 }
+        Self { shared, topics: BTreeMap::new(), rounds: BTreeMap::new(), round_number: 0 }
     }
 
-    /// Limits a batch to `bytes` before compression, unless it has only one record.
-    pub fn with_batch_bytes(mut self, bytes: usize) -> Self {
-        self.shared.batch_bytes = bytes.min(BATCH_BYTES);
+    /// Limits a batch to `batch_bytes` before compression and to half of a request, unless it has only one
+    /// record.
+    pub fn with_limits(mut self, batch_bytes: usize, request_limit: RequestLimit) -> Self {
+        self.shared.batch_bytes = batch_bytes.min(BATCH_BYTES).min(request_limit.batch_bytes());
+        self.shared.request_limit = request_limit;
+        self
+    }
+
+    /// Names a sender that gives up each record at its first rejection. Its later records need not wait for
+    /// that decision, so all rejected records of a batch leave it together.
+    pub fn with_impatient_sender(mut self, sender: u64) -> Self {
+        self.shared.impatient_sender = Some(sender);
         self
     }
 
@@ -395,14 +423,20 @@ impl Producer {
         };
     }
 
-    /// Takes the outcome of each batch of the broker's earliest unanswered request.
+    /// Takes the outcomes of the next batches of the broker's earliest unanswered round.
     pub fn answered(&mut self, broker: i32, outcomes: impl IntoIterator<Item = Outcome>) {
-        let request = self.requests.get_mut(&broker).and_then(VecDeque::pop_front).unwrap_or_default();
+        let Some(rounds) = self.rounds.get_mut(&broker) else { return };
+        let Some(round) = rounds.front_mut() else { return };
 
-        for (key, outcome) in request.into_iter().zip(outcomes) {
+        for outcome in outcomes {
+            let Some(key) = round.pop_front() else { break };
             if let Some(topic) = self.topics.get_mut(&key.topic) {
                 topic.partitions[key.partition as usize].answered(outcome, &mut self.shared);
             }
+        }
+
+        if round.is_empty() {
+            rounds.pop_front();
         }
     }
 
@@ -418,7 +452,7 @@ impl Producer {
     /// Repeats all effects whose results are outstanding, because they will never arrive.
     pub fn restart(&mut self) {
         let lost = Outcome::Stale(OutputProblem::NoAnswer { why: "the writer was restarted".to_owned() });
-        while let Some((&broker, _)) = self.requests.iter().find(|(_, requests)| !requests.is_empty()) {
+        while let Some((&broker, _)) = self.rounds.iter().find(|(_, rounds)| !rounds.is_empty()) {
             self.answered(broker, std::iter::repeat(lost.clone()));
         }
 
@@ -441,7 +475,21 @@ impl Producer {
         self.topics.iter().map(|(name, topic)| (name, topic.batches()))
     }
 
-    /// The number of requests that the longest queue of a partition needs.
+    /// Like [`by_topic`](Self::by_topic), without the partitions that have rejected a batch of the impatient
+    /// sender in the last `period`.
+    pub fn by_topic_unless_rejecting(
+        &self,
+        period: Duration,
+    ) -> impl Iterator<Item = (&Arc<str>, impl Iterator<Item = &Batch>)> {
+        let now = self.shared.now;
+        let is_rejecting = move |partition: &Partition| {
+            partition.rejected_at.is_some_and(|time| Duration::from_millis(now - time) < period)
+        };
+
+        self.topics.iter().map(move |(name, topic)| (name, topic.batches_except(is_rejecting)))
+    }
+
+    /// The number of rounds that the longest queue of a partition needs.
     pub fn depth(&self) -> usize {
         self.topics.values().map(Topic::depth).max().unwrap_or(0)
     }
@@ -485,16 +533,16 @@ impl Producer {
 
         for of_broker in due.chunk_by_mut(|one, other| one.broker == other.broker) {
             let broker = of_broker[0].broker;
-            let requests = self.requests.entry(broker).or_default();
+            let rounds = self.rounds.entry(broker).or_default();
 
-            while requests.len() < IN_FLIGHT {
-                self.request_number += 1;
-                let batches = fill_request(of_broker, self.request_number, shared);
+            while rounds.len() < IN_FLIGHT {
+                self.round_number += 1;
+                let batches = fill_round(of_broker, self.round_number, shared);
                 if batches.is_empty() {
                     break;
                 }
 
-                requests.push_back(batches.iter().map(|sending| sending.partition.clone()).collect());
+                rounds.push_back(batches.iter().map(|sending| sending.partition.clone()).collect());
                 shared.effects.push(Effect::Produce { broker, batches });
             }
         }
@@ -504,31 +552,28 @@ impl Producer {
 }
 
 /// Takes at most one batch from each of a broker's partitions, and returns them in the order of their
-/// partitions.
+/// partitions. Records above the limit of a request come last, because they may cost the connection.
 ///
-/// The partitions that have waited longest go first, so that a full request does not always leave out the
-/// same ones.
-fn fill_request(
-    of_broker: &mut [DuePartition<'_>],
-    request_number: u64,
-    shared: &mut Shared,
-) -> Vec<Sending> {
-    of_broker.sort_by_key(|due| due.partition.last_request);
+/// The partitions that have waited longest are taken first, so that a full round does not always leave out
+/// the same ones.
+fn fill_round(of_broker: &mut [DuePartition<'_>], round_number: u64, shared: &mut Shared) -> Vec<Sending> {
+    of_broker.sort_by_key(|due| due.partition.last_round);
 
     let mut batches = Vec::new();
     let mut bytes = 0;
     for DuePartition { broker, partition } in of_broker {
-        if bytes >= REQUEST_BYTES {
+        if bytes >= ROUND_BYTES {
             break;
         }
         let Some(sending) = partition.send(*broker, shared) else { continue };
 
         bytes += sending.batch.bytes();
-        partition.last_request = request_number;
+        partition.last_round = round_number;
         batches.push(sending);
     }
 
-    batches.sort_by(|one, other| one.partition.cmp(&other.partition));
+    let is_large = |sending: &Sending| shared.request_limit.is_exceeded_by(sending.batch.bytes());
+    batches.sort_by(|one, other| (is_large(one), &one.partition).cmp(&(is_large(other), &other.partition)));
     batches
 }
 
@@ -541,7 +586,7 @@ impl Producer {
 
         // The requests of an aborted transaction would use up the time of the next.
         self.shared.effects = vec![Effect::Disconnect];
-        self.requests.clear();
+        self.rounds.clear();
 
         self.shared.producer_id = ProducerId::Requested;
         self.shared.transaction = Some(TransactionPartitions::default());

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::batch::{Batch, Batches, Queued};
+use super::rejections::{self, Dropped, Sorted};
 use super::{
     Backoff, Effect, FirstSequence, IN_FLIGHT, Interest, Outcome, OutputProblem, Sending, Shared, Ticket,
 };
@@ -49,6 +50,12 @@ pub(super) struct Partition {
     pipelines_until: u64,
     /// The failure for which the window is taken back, once none of it is in flight.
     take_back_cause: Option<OutputProblem>,
+    /// The invalid records of the window's first batch that the leader has named, by their indexes.
+    named_records: BTreeMap<usize, OutputProblem>,
+    /// The last record that was rejected alone had no key, and that may have been the cause.
+    may_need_keys: bool,
+    /// When the leader last rejected a batch with records of the impatient sender.
+    pub(super) rejected_at: Option<u64>,
     /// The size of a full batch. It shrinks when the leader refuses a batch of several records as too large.
     batch_bytes: usize,
     /// The topic's message format has neither sequences nor headers.
@@ -60,8 +67,8 @@ pub(super) struct Partition {
     has_retried_at_once: bool,
     /// Since the last success, the producer id was replaced without a backoff or a report.
     has_changed_id: bool,
-    /// The number of the last request that had a batch of this partition.
-    pub(super) last_request: u64,
+    /// The number of the last round that had a batch of this partition.
+    pub(super) last_round: u64,
 }
 
 /// What is known of the leader's support for compression.
@@ -105,13 +112,16 @@ impl Partition {
             next_sequence: None,
             pipelines_until: 0,
             take_back_cause: None,
+            named_records: BTreeMap::new(),
+            may_need_keys: false,
+            rejected_at: None,
             batch_bytes,
             is_legacy: false,
             has_sequences: false,
             compression: CompressionSupport::Accepted,
             has_retried_at_once: false,
             has_changed_id: false,
-            last_request: 0,
+            last_round: 0,
         }
     }
 
@@ -203,6 +213,7 @@ impl Partition {
             sequence: sent.sequence,
             is_legacy: self.is_legacy,
             has_sequences: self.has_sequences,
+            is_in_doubt: sent.is_in_doubt,
         })
     }
 
@@ -234,6 +245,12 @@ impl Partition {
         match outcome {
             Outcome::Stored(offset) => self.batch_stored(index, offset, shared),
             Outcome::Stale(problem) | Outcome::Failed(problem) => {
+                self.batch_failed(index, problem, is_stale, shared);
+            }
+            Outcome::Rejected { problem, named } => {
+                if index == 0 {
+                    self.named_records = named;
+                }
                 self.batch_failed(index, problem, is_stale, shared);
             }
         }
@@ -408,34 +425,47 @@ impl Partition {
         shared.next_epoch();
     }
 
-    /// Narrows down which record of the first batch the leader has rejected, by halving the batch until one
-    /// is left.
+    /// Narrows down which records of the first batch the leader has rejected.
     fn isolate(&mut self, problem: OutputProblem, shared: &mut Shared) {
+        let mut named = std::mem::take(&mut self.named_records);
         let Some(batch) = self.unsent.queue.pop_front() else { return };
         let tickets: Vec<_> = batch.tickets().collect();
 
+        if tickets.iter().any(|ticket| Some(ticket.sender) == shared.impatient_sender) {
+            self.rejected_at = Some(shared.now);
+        }
         if let [ticket] = tickets[..] {
-            self.record_rejected(batch, ticket, problem, shared);
-        } else if matches!(problem, OutputProblem::TooLarge { .. }) {
+            return self.record_rejected(batch, ticket, named.remove(&0).unwrap_or(problem), shared);
+        }
+
+        if matches!(problem, OutputProblem::TooLarge { .. }) {
             // The following batches would be too large as well, so all of them are cut again.
             self.batch_bytes = self.batch_bytes.min(batch.bytes() / 2);
             self.unsent.queue.push_front(batch);
 
             let mut unsent = std::mem::take(&mut self.unsent);
-            unsent.rebuild(|_, record| self.push(record));
-        } else {
-            let mut halves = [Batches::default(), Batches::default()];
-            for (index, record) in batch.records().enumerate() {
-                halves[index * 2 / tickets.len()].push(record, usize::MAX);
-            }
+            return unsent.rebuild(|_, record| self.push(record));
+        }
 
-            for half in halves.into_iter().flat_map(|half| half.queue).rev() {
-                self.unsent.queue.push_front(half);
+        let has_names = named.keys().next_back().is_some_and(|last| *last < tickets.len());
+        let pieces = if has_names {
+            let Sorted { kept, dropped } = rejections::sort_out(&batch, named, shared.impatient_sender);
+            for Dropped { tickets, problem } in dropped {
+                shared.effects.push(Effect::Failed { topic: Arc::clone(&self.key.topic), tickets, problem });
             }
+            kept
+        } else if self.may_need_keys && batch.records().any(|record| record.key().is_none()) {
+            rejections::around_keyless(&batch)
+        } else {
+            rejections::halves(&batch)
+        };
+
+        for piece in pieces.into_iter().rev() {
+            self.unsent.queue.push_front(piece);
         }
     }
 
-    /// Tries a smaller form of a rejected record, or else parks and reports it. `batch` has only that record.
+    /// Tries a smaller form of a rejected record, or else reports it. `batch` has only that record.
     fn record_rejected(&mut self, batch: Batch, ticket: Ticket, problem: OutputProblem, shared: &mut Shared) {
         if matches!(problem, OutputProblem::TooLarge { .. })
             && (batch.is_letter() || shared.transaction.is_some())
@@ -445,23 +475,27 @@ impl Partition {
             return;
         }
 
+        let may_be_about_key =
+            matches!(problem, OutputProblem::Rejected { error, .. } if error != ErrorCode::InvalidTimestamp);
+        self.may_need_keys = may_be_about_key && batch.records().all(|record| record.key().is_none());
+        // The topic may have another format by the next attempt.
+        self.is_legacy = false;
+
+        let topic = Arc::clone(&self.key.topic);
+        shared.effects.push(Effect::Failed { topic, tickets: vec![ticket], problem });
+        if Some(ticket.sender) == shared.impatient_sender {
+            return;
+        }
+
         self.parked.entry(ticket.sender).or_default().queue.push_back(batch.closed());
         if self.unpark_at <= shared.now {
             self.unpark_at = shared.now + PARKED_RETRY_MS;
         }
-        shared.effects.push(Effect::Failed {
-            topic: Arc::clone(&self.key.topic),
-            tickets: vec![ticket],
-            problem,
-        });
-
-        // The topic may have another format by the next attempt.
-        self.is_legacy = false;
         self.park_followers(ticket.sender);
     }
 
     /// Moves a sender's unsent records behind its rejected one. The batches that [`isolate`](Self::isolate)
-    /// has halved stay apart, so that in a run of rejected records, each costs two requests.
+    /// has divided stay apart, so that in a run of rejected records, each costs two requests.
     fn park_followers(&mut self, sender: u64) {
         for batch in std::mem::take(&mut self.unsent.queue) {
             if batch.tickets().all(|ticket| ticket.sender == sender) {

@@ -6,14 +6,21 @@ use proptest::prelude::*;
 use super::*;
 use crate::ErrorCode;
 
-/// A producer with three senders, and the log of its only partition.
+/// The sender whose rejected records are dropped.
+const IMPATIENT: usize = 3;
+
+/// A producer with four senders, and the log of its only partition.
 struct World {
     producer: Producer,
     now: u64,
-    next: [Ticket; 3],
+    next: [Ticket; 4],
     /// Sender 0 can stop waiting.
     has_left: bool,
     rejected: Vec<Ticket>,
+    /// The leader names the rejected records of a batch.
+    names_records: bool,
+    /// The rejected records of the impatient sender, as the producer has reported them.
+    dropped: Vec<Ticket>,
     requests: VecDeque<Sending>,
     /// The sequence and the length of each appended batch.
     appended: Vec<(Sequence, usize)>,
@@ -23,12 +30,26 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (now, has_left, rejected, requests, appended, log, confirmed) = Default::default();
+        let (now, has_left, rejected, names_records, dropped, requests, appended, log, confirmed) =
+            Default::default();
         let (producer, next) = (
-            Producer::new(Partitioner::Murmur2, Compression::None, 100),
-            [0, 1, 2].map(|sender| Ticket { sender, number: 0 }),
+            Producer::new(Partitioner::Murmur2, Compression::None, 100)
+                .with_impatient_sender(IMPATIENT as u64),
+            [0, 1, 2, 3].map(|sender| Ticket { sender, number: 0 }),
         );
-        Self { producer, now, next, has_left, rejected, requests, appended, log, confirmed }
+        Self {
+            producer,
+            now,
+            next,
+            has_left,
+            rejected,
+            names_records,
+            dropped,
+            requests,
+            appended,
+            log,
+            confirmed,
+        }
     }
 
     fn push(&mut self, sender: usize) {
@@ -52,6 +73,9 @@ impl World {
                         self.confirmed.extend(batch.tickets());
                         self.producer.recycle(&partition, batch);
                     }
+                    Effect::Failed { tickets, problem, .. } if problem.is_rejection() => {
+                        self.dropped.extend(tickets.into_iter().filter(|it| it.sender == IMPATIENT as u64));
+                    }
                     _ => {}
                 }
             }
@@ -64,7 +88,11 @@ impl World {
         if count > 6 {
             return Err(OutputProblem::TooLarge { bytes: 0, error: ErrorCode::MessageTooLarge });
         } else if batch.tickets().any(|it| self.rejected.contains(&it)) {
-            return Err(OutputProblem::Invalid { why: "" });
+            return Err(OutputProblem::Rejected {
+                broker: String::new(),
+                error: ErrorCode::InvalidRecord,
+                why: String::new(),
+            });
         }
         let mut known =
             self.appended.iter().rev().filter(|it| it.0.producer_id == sequence.producer_id).take(5);
@@ -85,7 +113,18 @@ impl World {
         let Some(request) = self.requests.pop_front() else { return };
         let result = if is_applied { self.append(&request) } else { Ok(()) };
         let result = error.map_or(result, |error| Err(OutputProblem::refused("", error)));
-        self.producer.answered(0, [result.map_or_else(Outcome::Failed, |()| Outcome::Stored(None))]);
+
+        let outcome = match result {
+            Ok(()) => Outcome::Stored(None),
+            Err(problem @ OutputProblem::Rejected { .. }) if self.names_records => {
+                let invalid =
+                    request.batch.tickets().enumerate().filter(|(_, it)| self.rejected.contains(it));
+                let named = invalid.map(|(index, _)| (index, problem.clone())).collect();
+                Outcome::Rejected { problem, named }
+            }
+            Err(problem) => Outcome::Failed(problem),
+        };
+        self.producer.answered(0, [outcome]);
     }
 
     fn settle(&mut self) {
@@ -99,8 +138,9 @@ impl World {
     fn assert_stored_once_in_order(&self, sender: u64) {
         let numbers =
             |all: &[Ticket]| Vec::from_iter(all.iter().filter(|it| it.sender == sender).map(|it| it.number));
-        let (all, mut confirmed) =
-            (Vec::from_iter(0..self.next[sender as usize].number), numbers(&self.confirmed));
+        let is_kept = |number: &u64| !self.dropped.contains(&Ticket { sender, number: *number });
+        let all = Vec::from_iter((0..self.next[sender as usize].number).filter(is_kept));
+        let mut confirmed = numbers(&self.confirmed);
         confirmed.sort_unstable();
         assert_eq!((&numbers(&self.log), &confirmed), (&all, &all), "sender {sender}");
     }
@@ -110,8 +150,8 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_record_is_stored_once_and_in_order(steps in vec(0..24usize, 0..120)) {
-        let mut world = World::new();
+    fn every_record_is_stored_once_and_in_order(steps in vec(0..29usize, 0..120), names_records: bool) {
+        let mut world = World { names_records, ..World::new() };
         for step in steps {
             match step {
                 0..9 => world.push(step % 3),
@@ -123,6 +163,11 @@ proptest! {
                 20 => world.has_left = true,
                 21 => world.wait(70_000),
                 22 => world.wait(2_000),
+                23..26 => world.push(IMPATIENT),
+                26..28 => {
+                    world.rejected.push(world.next[IMPATIENT]);
+                    world.push(IMPATIENT);
+                }
                 _ => {
                     std::mem::take(&mut world.requests).iter().for_each(|it| _ = world.append(it));
                     world.producer.restart();
@@ -132,6 +177,10 @@ proptest! {
         }
         world.settle();
         world.assert_stored_once_in_order(2);
+        world.assert_stored_once_in_order(IMPATIENT as u64);
+        world.dropped.sort_unstable();
+        world.rejected.retain(|it| it.sender == IMPATIENT as u64);
+        prop_assert_eq!(&world.dropped, &world.rejected);
         world.rejected.clear();
         world.settle();
         world.assert_stored_once_in_order(1);
@@ -168,8 +217,8 @@ fn with_backlog(batch_bytes: usize) -> Producer {
     let mut record = Vec::new();
     Outgoing::to("t").value(&[0; 100][..]).encode(&mut record);
 
-    let mut producer =
-        Producer::new(Partitioner::Murmur2, Compression::None, 100).with_batch_bytes(batch_bytes);
+    let mut producer = Producer::new(Partitioner::Murmur2, Compression::None, 100)
+        .with_limits(batch_bytes, RequestLimit::DEFAULT);
     producer.push(&mut Ticket { sender: 0, number: 0 }, &record.repeat(10_000), 0);
     producer.looked_up("t", Ok(vec![Ok(0)]));
     producer

@@ -137,7 +137,16 @@ impl Topic {
     }
 
     pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
-        self.partitions.iter().flat_map(Partition::batches).chain(&self.unrouted.queue)
+        self.batches_except(|_| false)
+    }
+
+    /// The unrouted batches, and those of the partitions that are not left out.
+    pub(super) fn batches_except(
+        &self,
+        is_left_out: impl Fn(&Partition) -> bool,
+    ) -> impl Iterator<Item = &Batch> {
+        let partitions = self.partitions.iter().filter(move |partition| !is_left_out(partition));
+        partitions.flat_map(Partition::batches).chain(&self.unrouted.queue)
     }
 
     /// The number of batches in the longest queue, if all unrouted ones were to join it.

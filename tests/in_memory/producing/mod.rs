@@ -5,6 +5,8 @@ mod faults;
 mod producer;
 pub mod progress;
 mod refusals;
+mod rejections;
+mod request_sizes;
 
 use kafka_troupe::Output;
 use kafka_troupe::error::OutputProblem;

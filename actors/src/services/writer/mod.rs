@@ -23,6 +23,7 @@ mod collector;
 mod error;
 mod ledger;
 mod output;
+mod produce_connection;
 mod requests;
 mod settings;
 mod source;
@@ -36,7 +37,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use kafka_troupe_proto::OutputProblem;
 use kafka_troupe_proto::collections::OrderedMap;
-use kafka_troupe_proto::producer::{Effect, Outcome, Producer, Sending};
+use kafka_troupe_proto::producer::{Effect, Outcome, Producer, RequestLimit, Sending};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
@@ -50,7 +51,8 @@ pub use error::{OutputError, Undelivered};
 pub(crate) use ledger::WriterState;
 pub use output::Output;
 pub(crate) use output::locked::Emitted;
-use requests::{ProduceConnection, ProducerIdAnswer};
+use produce_connection::ProduceConnection;
+use requests::ProducerIdAnswer;
 pub(crate) use settings::Settings;
 pub(crate) use source::Source;
 pub use status::{OutputStatus, TransactionStatus};
@@ -101,6 +103,7 @@ pub(crate) struct WriterSetup {
     pub(crate) buffer: Option<Arc<Buffer>>,
     /// The id that Produce requests carry.
     pub(crate) transactional_id: Option<Arc<str>>,
+    request_limit: RequestLimit,
     /// The dead-letter and retry topics, with the delays of the latter.
     pub(crate) letter_topics: Arc<OrderedMap<Arc<str>, Option<Duration>>>,
 }
@@ -110,7 +113,8 @@ impl WriterSetup {
     pub(crate) fn new(slot: Slot<Writer>, client: ClusterClient, settings: Settings) -> Self {
         let backoff_ms = settings.backoff.as_millis().clamp(1, u32::MAX.into()) as u64;
         let producer = Producer::new(settings.partitioner, settings.codec, backoff_ms)
-            .with_batch_bytes(settings.batch_bytes);
+            .with_limits(settings.batch_bytes, settings.request_limit)
+            .with_impatient_sender(buffer::SENDER);
         let state = WriterState::new(producer, Arc::clone(&client.cluster));
 
         Self {
@@ -120,6 +124,7 @@ impl WriterSetup {
             sources: Vec::new(),
             buffer: None,
             transactional_id: None,
+            request_limit: settings.request_limit,
             letter_topics: Arc::default(),
         }
     }
@@ -173,7 +178,7 @@ pub struct Writer {
 
 /// The writer's handle to a running [`ProduceConnection`].
 struct ConnectionTask {
-    requests: UnboundedSender<Vec<Sending>>,
+    rounds: UnboundedSender<Vec<Sending>>,
     handle: SpawnHandle,
 }
 
@@ -424,13 +429,13 @@ impl Writer {
     }
 
     fn produce(&mut self, broker: i32, batches: Vec<Sending>, state: &WriterState, ctx: &mut Context<Self>) {
-        if self.connections.get(&broker).is_none_or(|connection| connection.requests.is_closed()) {
+        if self.connections.get(&broker).is_none_or(|connection| connection.rounds.is_closed()) {
             let connection = self.connect(broker, state, ctx);
             self.connections.insert(broker, connection);
         }
 
         // The connection's task runs in this context, so it cannot have ended since the check.
-        let _ = self.connections[&broker].requests.send(batches);
+        let _ = self.connections[&broker].rounds.send(batches);
     }
 
     fn connect(&self, broker: i32, state: &WriterState, ctx: &mut Context<Self>) -> ConnectionTask {
@@ -440,11 +445,12 @@ impl Writer {
             writer.do_send(Answered { broker, outcomes, throttle, disconnects });
         };
 
-        let (requests, inbox) = unbounded_channel();
-        let connection = ProduceConnection::new(inbox, self.setup.transactional_id.clone(), answered);
+        let (rounds, inbox) = unbounded_channel();
+        let transactional_id = self.setup.transactional_id.clone();
+        let connection = ProduceConnection::new(inbox, self.setup.request_limit, transactional_id, answered);
         let task = connection.run(self.setup.client.clone(), state.brokers[&broker].clone());
 
-        ConnectionTask { requests, handle: ctx.spawn(fut::wrap_future(task)) }
+        ConnectionTask { rounds, handle: ctx.spawn(fut::wrap_future(task)) }
     }
 }
 

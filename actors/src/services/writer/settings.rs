@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kafka_troupe_proto::config::ConsumerConfig;
-use kafka_troupe_proto::producer::BATCH_BYTES;
+use kafka_troupe_proto::producer::{BATCH_BYTES, RequestLimit};
 use kafka_troupe_proto::{Compression, Partitioner};
 
 /// How a writer partitions, batches, compresses and retries its records.
@@ -13,11 +13,18 @@ pub(crate) struct Settings {
     pub(crate) codec: Compression,
     pub(crate) backoff: Duration,
     pub(crate) batch_bytes: usize,
+    pub(crate) request_limit: RequestLimit,
 }
 
 impl Settings {
     pub(crate) fn new(codec: Compression, backoff: Duration) -> Self {
-        Self { partitioner: Partitioner::default(), codec, backoff, batch_bytes: BATCH_BYTES }
+        Self {
+            partitioner: Partitioner::default(),
+            codec,
+            backoff,
+            batch_bytes: BATCH_BYTES,
+            request_limit: RequestLimit::DEFAULT,
+        }
     }
 
     /// Reads the settings. Fails if `compression.type` or `partitioner` is invalid: a configuration may hold
@@ -28,6 +35,7 @@ impl Settings {
             partitioner: partitioner(config)?,
             backoff: config.refresh_leader_backoff,
             batch_bytes: config.output_batch_max_bytes as usize,
+            request_limit: RequestLimit::for_records_of(config.output_record_max_bytes as usize),
         })
     }
 
@@ -39,6 +47,7 @@ impl Settings {
             codec: codec(config).unwrap_or(Compression::None),
             backoff: config.refresh_leader_backoff,
             batch_bytes: config.output_batch_max_bytes as usize,
+            request_limit: RequestLimit::for_records_of(config.output_record_max_bytes as usize),
         }
     }
 }

@@ -1,5 +1,7 @@
 use super::{decodes, judge_decode, judge_encode, judge_topic, text};
-use crate::kafka::produce::{ProduceRequest, ProduceResponse, ProduceTopic, ProducedBatch, ProducedTopic};
+use crate::kafka::produce::{
+    ProduceRequest, ProduceResponse, ProduceTopic, ProducedBatch, ProducedTopic, RecordError,
+};
 use kafka_protocol::messages as judge;
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
@@ -52,7 +54,8 @@ proptest! {
                             .with_log_append_time_ms(*time)
                             .with_error_message((version >= 8).then(|| "of the batch".into()))
                             .with_record_errors(Vec::from_iter((version >= 8 && *time < 0).then(|| {
-                                BatchIndexAndErrorMessage::default().with_batch_index_error_message(Some("of a record".into()))
+                                BatchIndexAndErrorMessage::default().with_batch_index(7)
+                                    .with_batch_index_error_message(Some("of a record".into()))
                             })))
                     }).collect(),
                 )
@@ -61,7 +64,10 @@ proptest! {
         let topics = topics.into_iter().map(|(topic, partitions)| ProducedTopic {
             topic,
             messages: partitions.iter().filter(|_| version >= 8)
-                .map(|it| (it.0, if it.3 < 0 { "of a record" } else { "of the batch" }.into())).collect(),
+                .map(|it| (it.0, "of the batch".into())).collect(),
+            record_errors: partitions.iter().filter(|it| version >= 8 && it.3 < 0)
+                .map(|it| RecordError { partition: it.0, index: 7, message: Some("of a record".into()) })
+                .collect(),
             partitions: partitions.into_iter().map(|(partition, error, offset, time)| ProducedBatch {
                 partition,
                 error: error.into(),

@@ -4,6 +4,7 @@ mod buffer;
 mod closing;
 mod config;
 mod failures;
+mod rejections;
 mod sending;
 mod storms;
 

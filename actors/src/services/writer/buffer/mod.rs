@@ -4,6 +4,9 @@
 //! record. A record fails when its topic refuses it, or at its delivery timeout. It then leaves the producer,
 //! unless a broker may have it.
 //!
+//! It can take many requests to find the rejected records of a batch. So that no good record expires
+//! meanwhile, the delivery timeout of a partition's records begins again with each rejection there.
+//!
 //! Records are numbered in the order of their arrival, and are *open* until they have an outcome. An *orphan*
 //! has failed or was cancelled, but is still in the producer. A *straggler* is an orphan that could not be
 //! taken out, because a broker may have its batch.
@@ -41,7 +44,7 @@ use crate::data::traces::{SendSpan, drop_deferred};
 
 /// The sender of a buffer's tickets. A writer has one buffer, and all its other tickets sort after the
 /// buffer's.
-const SENDER: u64 = 0;
+pub(super) const SENDER: u64 = 0;
 /// The size at which a block is handed over instead of grown.
 const FULL_BLOCK_BYTES: usize = 56 << 10;
 /// The capacity of a new block.
@@ -58,6 +61,8 @@ const UNANSWERED_PER_CALLER: u64 = 4;
 const EXPECTED_PER_CALLER: usize = 4;
 /// How long a record waits for a new topic or partition to appear in the metadata.
 const METADATA_PROPAGATION: Duration = Duration::from_secs(1);
+/// How often records are looked at that rejections have kept from expiring.
+const OVERDUE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// From when the caller that queues a record counts as waiting for it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -337,7 +342,7 @@ impl Buffer {
     /// Fails the open records before the number `end`, because nobody can wait for them any longer.
     pub(crate) fn give_up(&self, writer: &mut WriterState, end: u64, why: &'static str) {
         self.hand_over(writer);
-        self.expire(writer, end, why);
+        self.expire(writer, end, Duration::ZERO, why);
         self.relay.wake_all();
     }
 }
@@ -391,10 +396,11 @@ impl Buffer {
 
 /// How records fail.
 impl Buffer {
-    /// Fails the open records before the number `end`. `why` says what has ended their retries.
-    fn expire(&self, writer: &mut WriterState, end: u64, why: &'static str) {
+    /// Fails the open records before the number `end`, unless their partition has rejected a batch within
+    /// `respite`. `why` says what has ended their retries.
+    fn expire(&self, writer: &mut WriterState, end: u64, respite: Duration, why: &'static str) {
         let first_open = lock(&self.state).unsettled.first();
-        let expired = writer.producer.by_topic().map(|(topic, batches)| {
+        let expired = writer.producer.by_topic_unless_rejecting(respite).map(|(topic, batches)| {
             let numbers = numbers_before(batches, end).filter(|number| *number >= first_open);
             (Arc::clone(topic), numbers.collect())
         });
@@ -438,8 +444,10 @@ impl Buffer {
         failed.shared_sort();
         let Some(&last) = failed.last() else { return };
 
-        // Callers need the state's lock to enqueue, so it is not held while batches are read.
-        let stragglers = withdraw(writer, &failed, first_open);
+        // Callers need the state's lock to enqueue, so it is not held while batches are read. The producer
+        // has dropped rejected records by itself.
+        let stragglers =
+            if problem.is_rejection() { Vec::new() } else { withdraw(writer, &failed, first_open) };
 
         let mut state = lock(&self.state);
         state.given_up_end = state.given_up_end.max(last + 1);
@@ -629,7 +637,7 @@ impl Buffer {
         }
 
         if !self.is_settled(expired_end) {
-            self.expire(writer, expired_end, self.limits.expiry);
+            self.expire(writer, expired_end, timeout, self.limits.expiry);
         }
 
         // A block that has grown for a large record is not reused.
@@ -643,7 +651,7 @@ impl Buffer {
         state.spare.truncate(MAX_SPARE_BLOCKS);
 
         // The next collection is due when the oldest record expires.
-        state.unsettled.age().map(|age| timeout.saturating_sub(age))
+        state.unsettled.age().map(|age| if age < timeout { timeout - age } else { OVERDUE_INTERVAL })
     }
 }
 
