@@ -262,3 +262,28 @@ fn a_state_near_its_limit_is_logged_once() {
         assert_eq!(warnings(), 1);
     });
 }
+
+/// Each fetch can hold a whole batch of 512 KiB.
+#[test]
+fn the_fetches_of_all_restores_fit_into_half_of_the_limit() {
+    for (max_bytes, at_once) in [(8 << 20, 7), (256 << 20, 12)] {
+        run_with_state(async |cluster| {
+            prepare_partitions(cluster, 12, 4).await;
+            let fetches =
+                || Vec::from_iter((0..12).map(|number| cluster.brokers().fetches(&changelog(number))));
+            let before = fetches();
+            let begun = || fetches().iter().zip(&before).filter(|(now, before)| now > before).count();
+
+            cluster.brokers().set_script(|request| match request.api == ApiKey::Fetch.code() {
+                true => Fate::RespondLate(millis(800)),
+                false => Fate::Respond,
+            });
+            let member = limited(cluster, "a", max_bytes).await;
+            until_promptly("the restores have begun", || begun() > 1).await;
+            sleep(millis(500)).await;
+            assert_eq!(begun(), at_once);
+
+            until_async("the restores have ended", async || restored_partitions(&member).await == 12).await;
+        });
+    }
+}

@@ -29,7 +29,6 @@ const BYTES_PER_STEP: usize = 256 << 10;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How often a restore looks at the others while it waits for their memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-const FETCH_BYTES: i32 = 2 << 20;
 /// How long a fetch waits for the end of an open transaction.
 const FETCH_WAIT: Duration = Duration::from_millis(100);
 
@@ -80,13 +79,18 @@ fn changelog_of(setup: &StateSetup, claim: &OwnedPartition) -> TopicPartition {
 }
 
 /// Finds the ends of the changelog's partition. The reader fetches nothing until it is polled.
-async fn start_reader(member: &Member, partition: TopicPartition, position: Option<i64>) -> PartitionReader {
+async fn start_reader(
+    setup: &StateSetup,
+    member: &Member,
+    claim: &OwnedPartition,
+    position: Option<i64>,
+) -> PartitionReader {
     // The last stable offset would not do: committed seals can follow the open transaction of a crashed
     // member.
     let mut options = PartitionReadOptions {
         until: ReadUntil::HighWatermark,
         read: ReadOptions::from(&*member.config),
-        fetch_bytes: FETCH_BYTES,
+        fetch_bytes: setup.restore_limits.fetch_bytes(),
         max_wait: FETCH_WAIT,
         backoff: member.config.refresh_leader_backoff,
         retry_in_background: true,
@@ -95,7 +99,9 @@ async fn start_reader(member: &Member, partition: TopicPartition, position: Opti
     options.read.read_committed = true;
 
     let start = position.map_or(StartAt::Earliest, StartAt::Offset);
-    KafkaAdmin::with(member.client.clone()).read_partitions([(partition, start)], options).await
+    KafkaAdmin::with(member.client.clone())
+        .read_partitions([(changelog_of(setup, claim), start)], options)
+        .await
 }
 
 /// The records.
@@ -112,7 +118,7 @@ impl<'a> Reading<'a> {
             member,
             claim,
             place,
-            reader: start_reader(member, changelog_of(setup, claim), store.position).await,
+            reader: start_reader(setup, member, claim, store.position).await,
             pass: Pass::default(),
             is_from_beginning: store.position.is_none(),
             store,
@@ -136,7 +142,7 @@ impl<'a> Reading<'a> {
             }
 
             self.turn = None;
-            self.reader = start_reader(self.member, changelog_of(self.setup, self.claim), None).await;
+            self.reader = start_reader(self.setup, self.member, self.claim, None).await;
         }
     }
 

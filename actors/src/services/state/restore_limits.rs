@@ -4,25 +4,33 @@
 //! The restores stand in a line, the oldest first. Suppose that there is room for 64 MiB, and twelve restores
 //! of 24 MiB each have read that much together. Eleven discard their work, and the first continues. Each of
 //! the others begins anew when it is the first, so one always comes to its end.
+//!
+//! The fetches get half of `Changelog::max_bytes`. Under a low limit they shrink to the size of one batch,
+//! and then fewer restores fetch at once.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use kafka_troupe_proto::producer::BATCH_BYTES;
 use tokio::sync::Semaphore;
 
 use crate::base::sync::lock;
 
 /// A restore of fewer offsets does not wait for the long ones.
 const SHORT_RESTORE: u64 = 50_000;
-/// How many restores of each length may fetch at once.
-const SHORT_TURNS: usize = 16;
-const LONG_TURNS: usize = 4;
+/// How many restores may fetch at once. One in [`TURNS_PER_LONG_TURN`] may be a long one.
+const MAX_TURNS: usize = 20;
+/// With fewer, a few restores that wait for open transactions would hold up all others.
+const MIN_TURNS: usize = 5;
+const TURNS_PER_LONG_TURN: usize = 5;
+const MAX_FETCH_BYTES: usize = 2 << 20;
 
 /// The turns and the line of one subscription.
 pub(super) struct RestoreLimits {
     short_turns: Semaphore,
     long_turns: Semaphore,
+    fetch_bytes: usize,
     line: Mutex<VecDeque<Holding>>,
     next_ticket: AtomicU64,
 }
@@ -60,13 +68,26 @@ pub(super) enum Verdict {
 }
 
 impl RestoreLimits {
-    pub(super) fn new() -> Self {
+    /// `max_bytes` is `Changelog::max_bytes`.
+    pub(super) fn new(max_bytes: usize) -> Self {
+        let for_fetches = max_bytes / 2;
+        // A broker returns a whole batch however little is requested.
+        let fetch_bytes = (for_fetches / MAX_TURNS).clamp(BATCH_BYTES, MAX_FETCH_BYTES);
+        let turns = (for_fetches / fetch_bytes).clamp(MIN_TURNS, MAX_TURNS);
+        let long_turns = turns / TURNS_PER_LONG_TURN;
+
         Self {
-            short_turns: Semaphore::new(SHORT_TURNS),
-            long_turns: Semaphore::new(LONG_TURNS),
+            short_turns: Semaphore::new(turns - long_turns),
+            long_turns: Semaphore::new(long_turns),
+            fetch_bytes,
             line: Mutex::default(),
             next_ticket: AtomicU64::new(0),
         }
+    }
+
+    /// The size of one restore's fetch.
+    pub(super) fn fetch_bytes(&self) -> i32 {
+        self.fetch_bytes as i32
     }
 
     /// The permits of which a restore of this length needs one while it fetches.
@@ -141,8 +162,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_fetches_take_at_most_half_of_the_limit_and_at_least_five_batches() {
+        let kib_of_fetches = |max_bytes| {
+            let limits = RestoreLimits::new(max_bytes);
+            let turns = [Length::Short, Length::Long].map(|length| limits.turns(length).available_permits());
+            turns.map(|count| (count * limits.fetch_bytes) >> 10)
+        };
+
+        assert_eq!(kib_of_fetches(256 << 20), [32_768, 8_192]);
+        assert_eq!(kib_of_fetches(40 << 20), [16_384, 4_096]);
+        assert_eq!(kib_of_fetches(8 << 20), [3_584, 512]);
+        assert_eq!(kib_of_fetches(1), [2_048, 512]);
+    }
+
+    #[test]
     fn at_the_bound_the_oldest_continues_after_the_others_have_given_way() {
-        let limits = RestoreLimits::new();
+        let limits = RestoreLimits::new(100);
         let [first, second, third] = [(); 3].map(|()| limits.join());
 
         assert_eq!([first.hold(60, 100), second.hold(40, 100)], [Continue, Continue]);

@@ -64,11 +64,11 @@ impl StateSetup {
     pub(crate) fn new(changelog: Changelog, fed_topic: Option<Arc<str>>) -> Self {
         Self {
             stores: Stores::new(changelog.max_bytes),
+            restore_limits: RestoreLimits::new(changelog.max_bytes),
             changelog,
             fed_topic,
             member: OnceLock::new(),
             restore_thread: OnceLock::new(),
-            restore_limits: RestoreLimits::new(),
             former_groups: FormerGroups::new(),
             log: FailureLog::default(),
             topic_request: SharedRequest::new(Duration::ZERO),
