@@ -181,3 +181,19 @@ fn the_output_behind_a_late_token_is_divided_among_transactions() {
         assert_eq!((cluster.records(OUT).len(), transactions(&member).await.aborted), (60, 0));
     });
 }
+
+#[test]
+fn slow_output_is_not_blamed_on_the_group_coordinator() {
+    let (log, _guard) = Log::begin();
+
+    run_exactly_once(async |cluster| {
+        limit(cluster, Limit::Link(32 * KIB));
+        produce_batch(cluster, &["25"]);
+        let _member = start_with(cluster, &[ON, ("transaction.timeout.ms", "60000")], multiplying).await;
+        until_committed(cluster, 0, 1).await;
+    });
+
+    let warnings = log.warnings().join("\n");
+    assert!(!warnings.contains("group coordinator"), "{warnings}");
+    assert_mentions(&warnings, &["waits until its output is stored", OUT]);
+}

@@ -164,7 +164,8 @@ impl OffsetCommitter {
             Arc::clone(&setup.lost),
             Arc::clone(inherited),
         ));
-        let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&setup.registry)));
+        let transactions = setup.transactions.as_ref().map(|transactions| Arc::clone(&transactions.shared));
+        let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&setup.registry), transactions));
         let refresher = Arc::new(Refresher::new(Arc::clone(&queue), Arc::clone(&setup.registry)));
 
         let mut tasks = Vec::from_iter(channel_task.map(FutureExt::boxed_local));

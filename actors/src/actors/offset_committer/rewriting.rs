@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::commit_queue::CommitQueue;
 use super::error::CommitError;
 use super::offsets_channel::proof_offset;
+use super::transactor::Transacting;
 use crate::data::membership::Membership;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
@@ -30,13 +31,19 @@ pub(crate) static PLAIN_PROOFS: std::sync::atomic::AtomicBool = std::sync::atomi
 pub(super) struct Rewriter {
     queue: Arc<CommitQueue>,
     registry: Arc<TopicRegistry>,
+    /// Set if proofs are part of transactions.
+    transactions: Option<Arc<Transacting>>,
     to_prove: Notify,
     to_tag: Notify,
 }
 
 impl Rewriter {
-    pub(super) fn new(queue: Arc<CommitQueue>, registry: Arc<TopicRegistry>) -> Self {
-        Self { queue, registry, to_prove: Notify::new(), to_tag: Notify::new() }
+    pub(super) fn new(
+        queue: Arc<CommitQueue>,
+        registry: Arc<TopicRegistry>,
+        transactions: Option<Arc<Transacting>>,
+    ) -> Self {
+        Self { queue, registry, transactions, to_prove: Notify::new(), to_tag: Notify::new() }
     }
 
     /// Makes both tasks look at the claims now.
@@ -88,12 +95,7 @@ impl Rewriter {
                         // Only one topic was tried, so the others get their chance at once.
                         next_proof = now;
                         if !claims[0].gate.is_closed() {
-                            let why = outcome.ok().and_then(Result::err).map(tracing::field::display);
-                            tracing::warn!(
-                                why,
-                                "the group coordinator has not accepted a commit; delivery pauses if this \
-                                 lasts"
-                            );
+                            self.warn_of_failed_proof(outcome.ok().and_then(Result::err));
                         }
                     }
                 }
@@ -104,6 +106,25 @@ impl Rewriter {
                 () = self.to_prove.notified() => {}
                 _ = identities.changed() => {}
                 () = sleep_until(next_proof) => {}
+            }
+        }
+    }
+
+    /// Names what has held up a proof. It has no `error` if it has timed out.
+    fn warn_of_failed_proof(&self, error: Option<CommitError>) {
+        let why = error.map(tracing::field::display);
+
+        match self.transactions.as_ref().map(|transactions| transactions.awaited_output()) {
+            None => tracing::warn!(
+                why,
+                "the group coordinator has not accepted a commit; delivery pauses if this lasts"
+            ),
+            Some(Some(output)) => tracing::warn!(
+                why = output,
+                "a transaction waits until its output is stored; delivery pauses if this lasts"
+            ),
+            Some(None) => {
+                tracing::warn!(why, "a transaction has not committed; delivery pauses if this lasts")
             }
         }
     }

@@ -22,7 +22,7 @@ use crate::services::writer::{
 
 /// Once this many bytes are added, the producer's queues are looked at again.
 const MAX_STEP_BYTES: usize = 1 << 20;
-/// The writer sends after adding this much, which is a full request. Otherwise the brokers would be idle at
+/// The writer sends after adding this much, which is a full round. Otherwise the brokers would be idle at
 /// the start of each transaction, while it copies all the output that has waited.
 const MAX_COLLECTED_BYTES: usize = 4 << 20;
 /// The fewest bytes that a claim may add at a time, if there is room for them.
@@ -151,10 +151,25 @@ impl Transacting {
         let mut open = lock(&self.open);
         step(&mut writer, &mut open)
     }
+
+    /// Which output the open transaction waits for, if any.
+    pub(in super::super) fn awaited_output(&self) -> Option<String> {
+        self.with(|writer, _| {
+            let topic = unstored_topic(writer)?;
+            let unanswered =
+                || format!("{} bytes are unstored, some for topic {topic}", unstored_bytes(writer));
+            Some(writer.status.last_error.clone().unwrap_or_else(unanswered))
+        })
+    }
 }
 
 pub(super) fn unstored_bytes(writer: &WriterState) -> usize {
     writer.producer.batches().map(Batch::bytes).sum()
+}
+
+/// The first topic that has unstored output.
+fn unstored_topic(writer: &WriterState) -> Option<&Arc<str>> {
+    writer.producer.by_topic().find_map(|(topic, mut batches)| batches.next().map(|_| topic))
 }
 
 impl OpenTransaction {
@@ -271,11 +286,7 @@ impl OpenTransaction {
     /// window, the stream is made to form smaller ones. Otherwise it is reported as a failure of its input,
     /// provided that working brokers have stored less than its size in the whole time.
     pub(super) fn timed_out(&mut self, writer: &WriterState, timeout: Duration) {
-        let unstored_topic = writer.producer.by_topic().find_map(|(topic, mut batches)| {
-            let has_batches = batches.next().is_some();
-            has_batches.then_some(topic)
-        });
-        let Some(topic) = unstored_topic else { return };
+        let Some(topic) = unstored_topic(writer) else { return };
         self.pace.timed_out(self.stored_bytes);
 
         let Some(Overrun { ref partition, number, inputs, bytes }) = self.largest_overrun else { return };
