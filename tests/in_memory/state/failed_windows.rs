@@ -329,3 +329,31 @@ fn the_total_of_a_batch_costs_no_input_and_an_operator_can_discard_one_without_a
         });
     }
 }
+
+/// Each successor gets the whole window again, with the records that have panicked before.
+#[test]
+fn each_panic_with_an_open_window_counts_as_one_error() {
+    in_both_modes(async |cluster, mode| {
+        produce_batch(cluster, &["x", "a", "b", "c", "d", "x"]);
+        let panics = Recorder::default();
+        let panicked = panics.clone();
+
+        let subscribed = crate::producing::progress::actors(
+            topic().on_failure(retry(3)),
+            |_| None,
+            move |claim, record| {
+                if record.text() != "x" && !panicked.all().contains(&record.offset()) {
+                    panicked.push(record.offset());
+                    panic!("the first attempt");
+                }
+                claim.defer(record);
+                Ok(())
+            },
+        );
+        let member = start(cluster, &[mode], subscribed).await;
+        group(cluster).until_committed("orders").await;
+
+        let handler = member.status().await.unwrap().handlers.remove(0);
+        assert_eq!((panics.count(), handler.errors, handler.retries), (4, 4, 4));
+    });
+}

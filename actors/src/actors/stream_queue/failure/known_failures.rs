@@ -154,6 +154,17 @@ impl KnownFailures {
         self.0.insert(key, failed);
     }
 
+    /// Keeps later handlers from taking the known failure at `offset` for a new one.
+    ///
+    /// Record 1 panics, and is deferred at its retry. Record 2 then panics, so the third actor gets both.
+    pub(crate) fn mark_seen(&mut self, claim: &Arc<OwnedPartition>, offset: i64, last: LastFailure) {
+        if let Some(known) = self.0.get_mut(&RecordKey::new(claim, offset))
+            && known.is_of(claim)
+        {
+            known.last.get_or_insert(last);
+        }
+    }
+
     /// Removes the failures of acknowledged records, closed claims and positions that were reset.
     pub(crate) fn clean(&mut self) {
         self.0.retain(|_, failed| {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use actix::Message;
 
-use super::known_failures::FailedWith;
+use super::known_failures::{FailedWith, LastFailure};
 use crate::actors::stream_queue::{Ending, Failure};
 use crate::data::record::ConsumeError;
 use crate::data::registry::OwnedPartition;
@@ -33,6 +33,15 @@ pub(crate) struct DeadLettered(pub(crate) Failure);
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct GivenUp(pub(crate) Arc<OwnedPartition>, pub(crate) i64);
+
+/// The failure policy has seen that the record at this offset has ended a handler, and has counted that.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct EndingSeen {
+    pub(crate) claim: Arc<OwnedPartition>,
+    pub(crate) offset: i64,
+    pub(crate) last: LastFailure,
+}
 
 /// A halt was added to or removed from these partitions.
 #[derive(Message)]

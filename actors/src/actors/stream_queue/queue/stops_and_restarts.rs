@@ -8,7 +8,7 @@ use actix::prelude::*;
 
 use crate::actors::stream_queue::errors::failed_record::{Failure, stopped_with};
 use crate::actors::stream_queue::failure::messages::{
-    DeadLettered, GivenUp, HaltsChanged, PartitionFailed, Skipped, StreamFailed,
+    DeadLettered, EndingSeen, GivenUp, HaltsChanged, PartitionFailed, Skipped, StreamFailed,
 };
 use crate::actors::stream_queue::failure::policy::PARTITION_STOPPED;
 use crate::actors::stream_queue::shared_actor::supervision::Supervision;
@@ -234,6 +234,14 @@ impl Handler<GivenUp> for StreamQueue {
 
     fn handle(&mut self, GivenUp(claim, offset): GivenUp, _: &mut Self::Context) {
         self.known.take_at(&claim, offset);
+    }
+}
+
+impl Handler<EndingSeen> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, EndingSeen { claim, offset, last }: EndingSeen, _: &mut Self::Context) {
+        self.known.mark_seen(&claim, offset, last);
     }
 }
 

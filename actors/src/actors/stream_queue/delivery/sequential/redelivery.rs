@@ -8,6 +8,7 @@ use super::{Driver, DriverState};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::errors::cause::{Cause, is_no_attempt};
 use crate::actors::stream_queue::failure::known_failures::{FailedWith, LastFailure};
+use crate::actors::stream_queue::failure::messages::EndingSeen;
 use crate::actors::stream_queue::failure::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::failure::policy::FailureOutcome;
 use crate::actors::stream_queue::shared_actor::blame::{Blame, CallView, EndSeen, INTERRUPTED};
@@ -111,7 +112,14 @@ impl Driver {
             }
             known => {
                 let ending = known.map(|known| known.ending).unwrap_or_default();
-                self.apply_policy(Cause::HandlerEnded, failed, ending.reason(), Instant::now());
+                let last = LastFailure { why: ending.reason(), at: Instant::now() };
+
+                self.queue.do_send(EndingSeen {
+                    claim: Arc::clone(&failed.claim),
+                    offset,
+                    last: last.clone(),
+                });
+                self.apply_policy(Cause::HandlerEnded, failed, last.why, last.at);
             }
         }
 
