@@ -46,7 +46,10 @@ fn each_recipe_builds_without_a_warning() {
     for recipe in recipes {
         let references = recipe.split("${env:").skip(1).map(|rest| rest.split_once('}').unwrap().0);
 
-        let mut variables = vec![("KAFKA_BOOTSTRAP_SERVERS", "kafka:9092"), ("KAFKA_GROUP_ID", "billing")];
+        let mut variables = vec![("KAFKA_GROUP_ID", "billing")];
+        if !recipe.contains("metadata.broker.list") {
+            variables.push(("KAFKA_BOOTSTRAP_SERVERS", "kafka:9092"));
+        }
         variables.extend(references.map(|name| (name, "secret")));
         check_in_process(
             "each_recipe_builds_without_a_warning",
