@@ -1,5 +1,6 @@
 //! Single faults of brokers before Kafka 0.11.
 
+use kafka_troupe::LetterFormat;
 use kafka_troupe_actors::consumer_system::actions::Action as Operation;
 
 use super::{KAFKA_0_8_2, cluster_of};
@@ -39,6 +40,22 @@ fn a_member_that_may_need_headers_starts_and_warns() {
         assert_mentions(&fault_with(&member, "headers").await, &["orders-0", "offset 2"]);
         assert_eq!(shut_down(cluster, &member).await, Some(2));
     });
+}
+
+#[test]
+fn dead_letters_in_springs_format_are_warned_of_at_the_start() {
+    for kind in [Group::ZooKeeper, Group::Eager, Group::None] {
+        let one_broker = || cluster_in(kind, 1);
+        run_on(one_broker, async |cluster| {
+            let (log, _guard) = Log::begin();
+            cluster.brokers().set_generation(0, Generation::Kafka0_10);
+            cluster.create_topic(DEAD, 1);
+
+            let policy = retry(0).then(Then::DeadLetter(DEAD.into())).letters(LetterFormat::Spring);
+            let _member = start(cluster, &[], topic().on_failure(policy).handle(recording().1)).await;
+            assert_mentions(&log.warnings().join("\n"), &[NO_HEADERS, "use LetterFormat::Envelope"]);
+        });
+    }
 }
 
 #[test]
