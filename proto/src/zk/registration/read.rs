@@ -19,11 +19,13 @@ pub(super) fn registration(data: &[u8]) -> Result<Registration, String> {
     let subscription = subscription(pattern, topics_in_written_order(&record, data)?);
 
     // An unsupported filter is left to the caller, but one that Java cannot compile stops every peer.
-    if let Some(Err(why @ TopicFilterError::Invalid { .. })) = subscription.topic_filter() {
-        return Err(why.to_string());
+    match subscription.topic_filter() {
+        Some(Err(why @ TopicFilterError::Invalid { .. })) => Err(why.to_string()),
+        Some(Ok(filter)) if filter.pattern().contains(',') => {
+            Err(format!("Scala consumers take the comma in the filter {:?} for `|`", filter.pattern()))
+        }
+        _ => Ok(Registration { subscription, timestamp: timestamp(&record) }),
     }
-
-    Ok(Registration { subscription, timestamp: timestamp(&record) })
 }
 
 /// The topics or filters of `record` with their numbers of streams, in the order that they have in `data`.
