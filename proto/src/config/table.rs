@@ -455,13 +455,14 @@ declare! {
         }
         output_batch_max_bytes: u32 {
             "troupe.output.batch.max.bytes", "bytes", default "524288", check checks::batch_bytes;
-            "The size of one produced batch before compression, at most the default. A larger record gets a \
-             batch of its own. Set 4096 for a topic that a share group reads, because each fetch there \
-             transfers whole batches."
+            "The size of one produced batch before compression, at most the default and half of a request. \
+             A larger record gets a batch of its own. Set 4096 for a topic that a share group reads, because \
+             each fetch there transfers whole batches."
         }
         output_record_max_bytes: u32 {
             "troupe.output.record.max.bytes", "bytes", default "1048576", check checks::at_least::<1>;
-            "The size of one produced record's key, value and headers, before compression."
+            "The size of one produced record's key, value and headers, before compression. It also limits a \
+             request of several records, to at most 1040000 bytes, or to 4 MiB if it is above its default."
         }
     }
 

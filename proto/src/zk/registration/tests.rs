@@ -155,6 +155,6 @@ fn topics_keep_their_order_although_the_json_of_the_application_stays_sorted() {
 fn a_filter_with_a_comma_in_a_repetition_is_unreadable_as_for_scala_consumers() {
     let node = |filter| format!(r#"{{"version":1,"subscription":{{"{filter}":1}},"pattern":"white_list"}}"#);
 
-    assert!(Registration::parse(node("a{1,2}").as_bytes()).is_err());
-    assert!(Registration::parse(node("a{2},b").as_bytes()).is_ok());
+    assert!(Registration::parse("m", node("a{1,2}").as_bytes()).is_err());
+    assert!(Registration::parse("m", node("a{2},b").as_bytes()).is_ok());
 }
