@@ -112,6 +112,30 @@ fn a_pause_outlasts_the_eager_rebalances_of_a_member_that_fell_back() {
 }
 
 #[test]
+fn an_operator_can_resume_a_partition_that_an_eager_rebalance_has_revoked() {
+    use kafka_troupe_actors::consumer_system::actions::Action;
+
+    run_in(Group::Eager, async |cluster| {
+        cluster.create_topic("refunds", 1);
+        let (peer, _stream) = pull_from(builder(cluster, "peer", &[]), "refunds").await;
+        let (seen, make) = recording();
+        let member = start(cluster, &[], topic().handle(make)).await;
+        member.caught_up().await.unwrap();
+        member.act(orders(0), Action::Pause).await.unwrap();
+
+        // The next rebalance waits for the dead peer.
+        cluster.kill(&peer).await;
+        let _joining =
+            builder(cluster, "b", &[]).subscription(Subscription::topic("refunds").pull()).spawn().await;
+        until_async("the revocation", async || status(&member).await.partitions.is_empty()).await;
+        member.act(orders(0), Action::Resume).await.unwrap();
+
+        produce(cluster, &["resumed"]);
+        until("the record", || seen.all() == ["resumed"]).await;
+    });
+}
+
+#[test]
 fn a_group_becomes_cooperative_once_its_eager_clients_have_left() {
     run_in(Group::Cooperative, async |cluster| {
         cluster.create_topic("orders", 2);

@@ -144,6 +144,11 @@ impl TopicRegistry {
         Some(claim)
     }
 
+    /// Ends the pause that is kept for a revoked partition. Returns whether there was one.
+    pub(crate) fn end_kept_pause(&self, partition: &TopicPartition) -> bool {
+        self.paused.lock().kept.remove(partition).is_some()
+    }
+
     /// The current claim of a partition, if it belongs to this `start` of the partition and not to another.
     pub(crate) fn claim_of(
         &self,

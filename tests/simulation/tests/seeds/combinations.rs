@@ -268,3 +268,10 @@ fn a_seek_that_follows_the_advice_loses_nothing_while_the_actor_is_replaced() {
     let seed = ALL_CHOICES + 82_512;
     check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), "the operator has given up");
 }
+
+/// An eager rebalance revokes a paused partition, and returns it after the operator has resumed it.
+#[test]
+fn an_operators_resume_during_a_rebalance_ends_the_pause() {
+    let seed = ALL_CHOICES + 82_636;
+    check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), "action=\"pause\"");
+}

@@ -211,6 +211,10 @@ impl Handler<Act> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), ActionError>>;
 
     fn handle(&mut self, Act { partition, action }: Act, _: &mut Self::Context) -> Self::Result {
+        if action == Action::Resume && self.end_kept_pause(&partition) {
+            return Box::pin(fut::ready(self.report_action(&partition, action, Ok(()))));
+        }
+
         let holding = match self.begin_action(&partition) {
             Ok(holding) => holding,
             Err(error) => return Box::pin(fut::ready(self.report_action(&partition, action, Err(error)))),
@@ -241,6 +245,13 @@ impl Handler<Act> for ConsumerSystem {
 }
 
 impl ConsumerSystem {
+    /// Ends the pause of a partition that a rebalance has revoked, and may return still paused. Returns
+    /// whether there was such a pause.
+    fn end_kept_pause(&self, partition: &TopicPartition) -> bool {
+        self.kind.holding(partition).is_none()
+            && self.member.with_added().iter().any(|member| member.registry.end_kept_pause(partition))
+    }
+
     /// Makes an action the only one of its partition, and returns what it acts on.
     fn begin_action(&mut self, partition: &TopicPartition) -> Result<Holding, ActionError> {
         let holding = self.kind.holding(partition).ok_or(ActionError::NotOwned)?;
