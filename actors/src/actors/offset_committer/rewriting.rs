@@ -124,7 +124,7 @@ impl Rewriter {
                 "a transaction waits until its output is stored; delivery pauses if this lasts"
             ),
             Some(None) => {
-                tracing::warn!(why, "a transaction has not committed; delivery pauses if this lasts")
+                tracing::warn!(why, "a transaction has not committed; delivery pauses if this lasts");
             }
         }
     }
