@@ -99,7 +99,7 @@ impl<'a> Stage<'a> {
             Servers::Real(cluster) => {
                 cluster.client().set_fetch_quota(&self.name, Some(bytes_per_second)).unwrap();
             }
-            Servers::Memory(brokers) => brokers.set_share_fetch_quota(Some(bytes_per_second as usize)),
+            Servers::Memory(brokers) => brokers.set_fetch_quota(Some(bytes_per_second as usize)),
         }
     }
 

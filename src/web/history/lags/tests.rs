@@ -136,7 +136,7 @@ fn a_quota_on_the_fetches_of_a_share_group_is_marked() {
         let mut watched = Watched::start("share", taking([0, 0])).await;
         assert!(!has_throttling_broker(&watched.after_load().await));
 
-        watched.cluster.brokers().set_share_fetch_quota(Some(50));
+        watched.cluster.brokers().set_fetch_quota(Some(50));
         assert!(has_throttling_broker(&watched.after_load().await));
     });
 }
