@@ -75,7 +75,9 @@ async fn judge(scene: &Scene, reader: &str, reading: impl Future<Output = Result
 /// Starts a table, and later lets it catch up.
 async fn use_table(scene: &Scene, chance: &Chance) -> Result<(), String> {
     let failed = |error| format!("failed table: {error}");
-    let config = scene.cluster.config("tables").build().expect("the configuration is valid");
+    // The name is also the client id, so each table has its own quota.
+    let name = format!("table-{}", scene.note("tables", format_args!("a table starts")));
+    let config = scene.cluster.config(&name).build().expect("the configuration is valid");
 
     let written = scene.count("prices");
     let builder = scene.cluster.table(Table::builder(config, TOPIC, (Utf8, Utf8)));
