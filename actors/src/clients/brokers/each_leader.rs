@@ -60,7 +60,8 @@ pub(crate) async fn ask_each_leader<'a, R, T: Send, F: Future<Output = Result<R,
     answers
 }
 
-/// Finds a partition's undisputed leader. A missing topic or partition and a fatal error are permanent failures.
+/// Finds a partition's undisputed leader. A missing topic or partition and a fatal error are permanent
+/// failures.
 fn leader_of<'a>(leaders: &'a Leaders, key: &TopicPartition) -> Result<&'a BrokerAddress, NoAnswer> {
     // The pair is the topic's error in the metadata, and its number of partitions.
     match (leaders.refusal(&key.topic), leaders.partitions_of(&key.topic)) {

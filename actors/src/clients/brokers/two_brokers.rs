@@ -1,8 +1,8 @@
 //! Looks up leaders at two brokers, for a caller that will conclude that it has seen all records.
 //!
 //! A broker that is cut off from its controller still names itself as the leader, and lists the end that its
-//! log had then. It also accepts its own epoch in a request. Only another broker knows of its successor, or of
-//! an added partition.
+//! log had then. It also accepts its own epoch in a request. Only another broker knows of its successor, or
+//! of an added partition.
 //!
 //! If no second broker responds in time, the first one's answer counts, unless an earlier lookup has shown a
 //! later epoch. Otherwise one silent broker would stop every timer.

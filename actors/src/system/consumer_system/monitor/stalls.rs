@@ -126,8 +126,8 @@ impl FetchWait {
         self.is_fetched(limit) && self.claim.log.readable_end() == self.end && self.is_gap
     }
 
-    /// Whether to check for a gap now. Each check needs a new empty response. While all fetches are throttled,
-    /// the checks could otherwise take the whole quota, and the records would never come.
+    /// Whether to check for a gap now. Each check needs a new empty response. While all fetches are
+    /// throttled, the checks could otherwise take the whole quota, and the records would never come.
     fn is_gap_check_due(&self, now: Instant) -> bool {
         let since = self.gap_checked_at.unwrap_or(self.began);
         let is_answered = self.claim.log.last_fetch() > Some(since);

@@ -1,8 +1,8 @@
 //! Finds out whether the cleaner has removed the last batches of a log.
 //!
 //! A batch keeps its last offset, so a position normally reaches the end. If the cleaner has removed the last
-//! batches whole, fetches below the end return nothing until the next append. A broker that cannot read its log
-//! answers in the same way, so such a gap counts only in a compacted topic.
+//! batches whole, fetches below the end return nothing until the next append. A broker that cannot read its
+//! log answers in the same way, so such a gap counts only in a compacted topic.
 
 use std::sync::Arc;
 
