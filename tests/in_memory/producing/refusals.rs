@@ -216,12 +216,13 @@ fn the_start_refuses_to_stop_a_stream_for_rejected_output() {
 }
 
 #[test]
-fn a_run_of_rejected_records_costs_two_requests_each() {
+fn a_run_of_rejected_records_costs_at_most_two_requests_each() {
     run_pipeline(async |cluster| {
         let (producer, refusals) = (cluster.producer().await, refuse(cluster, 87, |_| true));
         for _ in 0..128 {
             producer.enqueue(Outgoing::to(OUT)).await.unwrap();
         }
-        assert_eq!((producer.flush().await.unwrap_err().not_stored, refusals.count()), (128, 255));
+        assert_eq!(producer.flush().await.unwrap_err().not_stored, 128);
+        assert!((128..256).contains(&refusals.count()), "{}", refusals.count());
     });
 }

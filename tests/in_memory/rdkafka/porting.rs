@@ -12,7 +12,7 @@ async fn refusal(cluster: &TestCluster, subscription: Subscription) -> String {
 #[test]
 fn a_name_that_no_topic_can_have_fails_the_start() {
     in_each(groups(), async |cluster| {
-        for name in ["^feed-.*", "a,b", "orders ", "", "..", &"x".repeat(250)] {
+        for name in ["^feed-.*", "a,b", "orders ", "", "..", &"x".repeat(256)] {
             let why = refusal(cluster, Subscription::topics(["orders", name])).await;
             assert_mentions(&why, &[&format!("{name:?}"), "Subscription::matching"]);
         }

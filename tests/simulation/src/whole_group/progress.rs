@@ -165,13 +165,15 @@ impl Followed {
         })
     }
 
-    /// Returns whether a report of the partition has just ended, after a broker has released other records.
+    /// Returns whether a broker has just released other records, or a report of the partition has just ended
+    /// after that.
     ///
     /// When those arrive, the partition comes closer to its turn on their connection. That counts as progress, so
     /// the wait for a report begins again.
     fn follow_report(&mut self, seen: &Seen<'_>) -> bool {
         let withheld = seen.world.load.targets().withheld.len();
-        if withheld < self.withheld {
+        let has_released = withheld < self.withheld;
+        if has_released {
             self.released_at = Some(Instant::now());
         }
         self.withheld = withheld;
@@ -180,7 +182,8 @@ impl Followed {
         let has_report_ended = self.was_named && !is_named;
         self.was_named = is_named;
 
-        has_report_ended && self.released_at.is_some_and(|at| at.elapsed() <= 2 * LONGEST_FETCH)
+        let may_have_arrived = self.released_at.is_some_and(|at| at.elapsed() <= 2 * LONGEST_FETCH);
+        has_released || (has_report_ended && may_have_arrived)
     }
 
     fn check_progress(&mut self, seen: &Seen<'_>) -> Option<String> {
