@@ -165,25 +165,23 @@ impl Followed {
         })
     }
 
-    /// Returns whether a broker has just released other records, or a report of the partition has just ended
-    /// after that.
+    /// Returns whether a report of the partition has just ended or is overdue, after a broker has released other
+    /// records.
     ///
     /// When those arrive, the partition comes closer to its turn on their connection. That counts as progress, so
     /// the wait for a report begins again.
     fn follow_report(&mut self, seen: &Seen<'_>) -> bool {
         let withheld = seen.world.load.targets().withheld.len();
-        let has_released = withheld < self.withheld;
-        if has_released {
+        if withheld < self.withheld {
             self.released_at = Some(Instant::now());
         }
         self.withheld = withheld;
 
         let is_named = seen.is_named_by_health();
-        let has_report_ended = self.was_named && !is_named;
+        let lacks_report = !is_named && (self.was_named || self.since.elapsed() > STALL);
         self.was_named = is_named;
 
-        let may_have_arrived = self.released_at.is_some_and(|at| at.elapsed() <= 2 * LONGEST_FETCH);
-        has_released || (has_report_ended && may_have_arrived)
+        lacks_report && self.released_at.is_some_and(|at| at.elapsed() <= 2 * LONGEST_FETCH)
     }
 
     fn check_progress(&mut self, seen: &Seen<'_>) -> Option<String> {
