@@ -226,6 +226,28 @@ fn a_static_member_replaces_its_killed_predecessor() {
 }
 
 #[test]
+fn after_a_long_outage_a_static_member_does_not_wait_for_its_own_session() {
+    for protocol in protocols() {
+        run_in(protocol, async |cluster| {
+            let (work, (log, _guard)) = (Workload::new(cluster), Log::begin());
+            let _a = work.join("a", STATIC_A).await;
+            work.flowing(1).await;
+
+            // The new coordinator restarts the timeout of the session that the member has given up.
+            cluster.brokers().set_coordinator(None, Duration::ZERO);
+            sleep(SESSION * 2).await;
+            cluster.brokers().set_coordinator(Some(1), Duration::ZERO);
+
+            let returned = Instant::now();
+            sleep(SESSION / 2).await;
+            assert!(!work.deliveries(|it| it.at > returned).is_empty());
+            assert_eq!(log.count("group.instance.id=a"), 0);
+            work.finish().await;
+        });
+    }
+}
+
+#[test]
 fn only_one_of_two_members_with_an_instance_id_delivers_and_the_other_names_the_setting() {
     for protocol in protocols() {
         run_in(protocol, async |cluster| {

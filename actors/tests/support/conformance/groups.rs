@@ -198,6 +198,10 @@ async fn an_instance_id_is_reusable_after_a_static_leave(brokers: &Brokers<'_>) 
     old.until_assigned(2).await;
     let epoch = old.epoch;
     assert_eq!(new.beat(Beat::JOIN).await, Err(ErrorCode::UnreleasedInstanceId));
+    assert_eq!(new.beat(Beat::LEAVE_STATIC).await, Err(FencedInstanceId));
+
+    // The holder itself joins again after a static leave.
+    assert_eq!((old.beat(Beat::LEAVE_STATIC).await, old.beat(Beat::JOIN).await), (Ok(0), Ok(2)));
     assert_eq!((old.beat(Beat::LEAVE_STATIC).await, new.beat(Beat::JOIN).await), (Ok(0), Ok(2)));
     assert_eq!((new.epoch, old.beat(epoch).await), (epoch, Err(FencedInstanceId)));
 }

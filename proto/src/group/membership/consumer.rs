@@ -56,6 +56,14 @@ pub(super) struct Consumer {
     timeout_read: u64,
     /// Whether the coordinator may know this member.
     has_sent: bool,
+    /// Whether a heartbeat has succeeded two intervals after `subscribed_at`.
+    pub has_old_subscription: bool,
+    /// The coordinator's refusal of a join whose instance id is still held, until the member has tried to
+    /// release that id.
+    ///
+    /// The holder may be this member's own earlier session: a new coordinator restarts its timeout, and
+    /// refuses even the same member id. A static leave ends that session, and no other.
+    pub unreleased: Option<String>,
 }
 
 impl Consumer {
@@ -88,8 +96,14 @@ impl Consumer {
         self.look_up(common);
 
         // The first heartbeat waits for the topic ids, so that the first grant is complete.
-        if self.looked_up.is_some() {
+        if self.looked_up.is_none() {
+            return;
+        }
+
+        if self.unreleased.is_none() {
             self.heartbeat(common);
+        } else if common.may_send(Track::Heartbeat, AT_ONCE) {
+            common.send(Track::Heartbeat, Self::leave_request(common));
         }
     }
 
@@ -156,6 +170,7 @@ impl Consumer {
 
         if self.epoch == JOIN_EPOCH || (reports_topics && !reports_all_fields) {
             self.subscribed_at = common.now;
+            self.has_old_subscription = false;
         }
         if reports_topics {
             self.reported_topics = Some(common.topics.clone());
@@ -192,6 +207,7 @@ impl Consumer {
                 self.looked_up = Some(common.now);
                 common.succeeded(Track::Main);
             }
+            Response::ConsumerHeartbeat { .. } if self.unreleased.is_some() => self.unreleased = None,
             Response::ConsumerHeartbeat { epoch, interval, assignment } => {
                 if let Some(assignment) = assignment
                     && assignment != self.assigned
@@ -215,6 +231,9 @@ impl Consumer {
                 self.interval = if interval == 0 { common.settings.heartbeat_interval } else { interval };
                 self.epoch = epoch;
                 self.is_confirmed = true;
+
+                let sent = common.track(Track::Heartbeat).sent;
+                self.has_old_subscription = sent >= self.subscribed_at + 2 * self.interval;
             }
             _ => {}
         }
@@ -239,14 +258,17 @@ impl Consumer {
             return None;
         }
         self.has_sent = false;
+        Some(Self::leave_request(common))
+    }
 
+    fn leave_request(common: &Common) -> Request {
         let is_static = common.settings.instance_id.is_some();
-        Some(Request::ConsumerHeartbeat {
+        Request::ConsumerHeartbeat {
             member_id: Arc::clone(&common.member_id),
             epoch: if is_static { Heartbeat::LEAVE_STATIC } else { Heartbeat::LEAVE },
             rebalance_timeout: None,
             topics: None,
             owned: None,
-        })
+        }
     }
 }

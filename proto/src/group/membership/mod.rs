@@ -136,6 +136,16 @@ impl MembershipMachine {
         }
     }
 
+    /// The subscription.
+    pub fn topics(&self) -> &Topics {
+        &self.common.topics
+    }
+
+    /// Whether a KIP-848 member has had its subscription for two heartbeat intervals.
+    pub fn has_old_subscription(&self) -> bool {
+        matches!(&self.protocol, Protocol::Consumer(consumer) if consumer.has_old_subscription)
+    }
+
     pub fn is_leader(&self) -> bool {
         matches!(&self.protocol, Protocol::Classic(classic) if classic.is_leader)
     }
@@ -269,6 +279,23 @@ impl MembershipMachine {
     fn react(&mut self, track: Track, code: ErrorCode, message: Option<&str>) {
         let why = self.common.settings.explain(code, message, self.common.timeouts());
         let in_session = self.common.session.is_some();
+
+        if let Protocol::Consumer(consumer) = &mut self.protocol
+            && self.mode == Mode::Active
+            && !in_session
+        {
+            match (code, consumer.unreleased.take()) {
+                (ErrorCode::UnreleasedInstanceId, _) => {
+                    consumer.unreleased = Some(why.clone());
+                    return self.retry(track, why, TRANSIENT);
+                }
+                // The leave shows that another member holds the instance id.
+                (ErrorCode::FencedInstanceId, Some(refusal)) => return self.retry(track, refusal, URGENT),
+                // The holder has expired, and its group is deleted.
+                (ErrorCode::GroupIdNotFound, Some(_)) => return self.retry(track, why, TRANSIENT),
+                _ => {}
+            }
+        }
 
         match reaction(code, in_session) {
             Reaction::Retry => self.retry(track, why, TRANSIENT),

@@ -57,15 +57,37 @@ fn a_setting_that_needs_a_newer_broker_is_refused_before_joining() {
 
 #[test]
 fn an_error_that_an_operator_can_fix_is_reported_and_retried() {
-    for (code, remedy) in
-        [(29, "Describe"), (30, "Read on group g"), (81, "max.size"), (111, "id=i"), (999, "999")]
-    {
+    for (code, remedy) in [(29, "Describe"), (30, "Read on group g"), (81, "max.size"), (999, "999")] {
         let (mut m, effects) = rejected(with_instance(kip848()), code);
         assert_eq!(effects, "failing");
         assert!(m.machine.failing().unwrap().contains(remedy));
         assert_eq!(m.wake(), "heartbeat 0 full [a] []");
         assert_eq!(m.beat(assignment(1, None)), "joined, generation 1, grant [], recovered");
     }
+}
+
+#[test]
+fn a_static_member_ends_its_own_earlier_session_and_joins() {
+    let left = || assignment(-2, None);
+    for response in [left(), ErrorCode::UnknownMemberId.into(), ErrorCode::GroupIdNotFound.into()] {
+        let (mut m, effects) = rejected(with_instance(kip848()), 111);
+        assert_eq!((effects.as_str(), m.wake().as_str()), ("", "heartbeat -2"));
+
+        let join = if response == left() { m.beat(response) } else { m.beat(response) + &m.wake() };
+        assert_eq!(join, "heartbeat 0 full [a] []");
+        assert_eq!(m.beat(assignment(1, None)), "joined, generation 1, grant []");
+    }
+}
+
+#[test]
+fn a_static_member_waits_for_another_holder_of_its_instance_id_and_says_so() {
+    let (mut m, _) = rejected(with_instance(kip848()), 111);
+    assert_eq!(m.wake(), "heartbeat -2");
+    assert_eq!(m.beat(ErrorCode::FencedInstanceId), "failing");
+    assert!(m.machine.failing().unwrap().contains("group.instance.id=i to leave or expire"));
+
+    assert_eq!(m.wake(), "heartbeat 0 full [a] []");
+    assert_eq!(m.beat(assignment(1, None)), "joined, generation 1, grant [], recovered");
 }
 
 #[test]

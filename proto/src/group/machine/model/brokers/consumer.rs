@@ -104,6 +104,9 @@ impl ConsumerGroup {
             }
         }
         let others = self.members.iter().filter(|(other, _)| **other != id);
+        if others.clone().any(|(_, it)| instance.is_some() && it.instance == instance) {
+            return ErrorCode::FencedInstanceId.into();
+        }
         let taken = others.fold(0, |taken, (_, it)| taken | it.assigned | it.revoking);
         let Some(entry) = self.members.get_mut(&id) else { return ErrorCode::UnknownMemberId.into() };
         let missed_response =
