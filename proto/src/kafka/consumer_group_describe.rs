@@ -46,6 +46,8 @@ pub struct DescribedConsumerGroup {
     pub group: Arc<str>,
     /// `Stable`, `Assigning`, `Reconciling`, `Empty`.
     pub state: Arc<str>,
+    /// The group epoch, which rises before the coordinator computes the assignment for it.
+    pub epoch: i32,
     /// The server-side assignor that the group uses.
     pub assignor: Arc<str>,
     /// The group's members.
@@ -67,7 +69,7 @@ pub struct DescribedConsumer {
     /// The member's current assignment.
     pub partitions: Vec<TopicPartition>,
     /// The member's target assignment, reached when reconciliation completes.
-    pub(crate) target: Vec<TopicPartition>,
+    pub target: Vec<TopicPartition>,
     /// The topics that the member subscribes to by name.
     pub topics: Vec<Arc<str>>,
 }
@@ -114,7 +116,7 @@ fn read_group(version: i16, reader: &mut Reader) -> Result<DescribedConsumerGrou
     let message = reader.nullable_string("ConsumerGroupDescribeResponse.groups.error_message")?;
     let group = reader.string("ConsumerGroupDescribeResponse.groups.group_id")?;
     let state = reader.string("ConsumerGroupDescribeResponse.groups.group_state")?;
-    reader.i32("ConsumerGroupDescribeResponse.groups.group_epoch")?;
+    let epoch = reader.i32("ConsumerGroupDescribeResponse.groups.group_epoch")?;
     reader.i32("ConsumerGroupDescribeResponse.groups.assignment_epoch")?;
     let assignor = reader.string("ConsumerGroupDescribeResponse.groups.assignor_name")?;
     let members =
@@ -124,7 +126,7 @@ fn read_group(version: i16, reader: &mut Reader) -> Result<DescribedConsumerGrou
     reader.i32("ConsumerGroupDescribeResponse.groups.authorized_operations")?;
     reader.tagged_fields("ConsumerGroupDescribeResponse.groups")?;
 
-    Ok(DescribedConsumerGroup { error, message, group, state, assignor, members })
+    Ok(DescribedConsumerGroup { error, message, group, state, epoch, assignor, members })
 }
 
 fn read_member(version: i16, reader: &mut Reader) -> Result<DescribedConsumer, WireError> {

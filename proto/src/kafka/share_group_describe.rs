@@ -67,14 +67,14 @@ fn read_group(reader: &mut Reader) -> Result<DescribedConsumerGroup, WireError> 
     let message = reader.nullable_string("ShareGroupDescribeResponse.groups.error_message")?;
     let group = reader.string("ShareGroupDescribeResponse.groups.group_id")?;
     let state = reader.string("ShareGroupDescribeResponse.groups.group_state")?;
-    reader.i32("ShareGroupDescribeResponse.groups.group_epoch")?;
+    let epoch = reader.i32("ShareGroupDescribeResponse.groups.group_epoch")?;
     reader.i32("ShareGroupDescribeResponse.groups.assignment_epoch")?;
     let assignor = reader.string("ShareGroupDescribeResponse.groups.assignor_name")?;
     let members = reader.array("ShareGroupDescribeResponse.groups.members", MIN_MEMBER_BYTES, read_member)?;
     reader.i32("ShareGroupDescribeResponse.groups.authorized_operations")?;
     reader.tagged_fields("ShareGroupDescribeResponse.groups")?;
 
-    Ok(DescribedConsumerGroup { error, message, group, state, assignor, members })
+    Ok(DescribedConsumerGroup { error, message, group, state, epoch, assignor, members })
 }
 
 fn read_member(reader: &mut Reader) -> Result<DescribedConsumer, WireError> {

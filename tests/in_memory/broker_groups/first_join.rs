@@ -158,3 +158,15 @@ fn a_strategy_that_is_set_has_no_fallback() {
         assert_mentions(&error, &["partition.assignment.strategy=cooperative-sticky "]);
     });
 }
+
+#[test]
+fn the_first_member_of_a_new_group_warns_of_nothing() {
+    in_each(protocols(), async |cluster| {
+        let (log, _guard) = Log::begin();
+        produce(cluster, &["first"]);
+
+        let (_member, mut stream) = pull(cluster, &[]).await;
+        assert_eq!(next(&mut stream).await, "first");
+        assert_eq!(log.warnings(), [""; 0]);
+    });
+}

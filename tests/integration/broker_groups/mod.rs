@@ -4,6 +4,7 @@ mod co_partitioned;
 mod describe;
 mod first_join;
 mod isolation;
+mod late_assignments;
 mod mixed;
 mod new_owners;
 mod recreated_topics;

@@ -74,10 +74,11 @@ impl Core {
         let offsets = self.offsets_in_kafka.get(start.generation, (), || group_offsets(Arc::clone(parts)));
 
         // Brokers delete a deleted topic's offsets, which leaves the generation as the only trace of earlier
-        // members.
+        // members. Kafka 4.4 gives the first member of a KIP-848 group epoch 2.
+        let first_generation = if parts.config.uses_consumer_protocol() { 2 } else { 1 };
         let commits_by_itself = parts.config.auto_commit_enable || parts.config.exactly_once;
-        let has_rebalanced =
-            commits_by_itself && parts.membership.identity().is_some_and(|member| member.generation > 1);
+        let has_rebalanced = commits_by_itself
+            && parts.membership.identity().is_some_and(|member| member.generation > first_generation);
 
         offsets.map_ok(move |offsets| Survey {
             stamps: offsets.get(&topic).into_iter().flatten().copied().collect(),

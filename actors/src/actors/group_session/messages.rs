@@ -81,6 +81,12 @@ pub(crate) enum MembershipState {
 pub(crate) struct MembershipStatus {
     pub state: MembershipState,
     pub identity: Option<MemberIdentity>,
+    /// The partitions of the latest grant.
+    pub granted: BTreeSet<TopicPartition>,
+    /// The subscription.
+    pub topics: BTreeSet<Arc<str>>,
+    /// Whether a KIP-848 member has had that subscription for two heartbeat intervals.
+    pub has_old_subscription: bool,
     /// The group coordinator, while it is known. In a session, the broker that last accepted a heartbeat.
     pub coordinator: Option<BrokerAddress>,
     /// The assignor that a classic group selected, or `group.remote.assignor` under KIP-848.

@@ -357,6 +357,9 @@ impl Handler<DescribeMembership> for GroupSession {
         MembershipStatus {
             state,
             identity: membership.identity(),
+            granted: machine.grant().map(|grant| grant.partitions.clone()).unwrap_or_default(),
+            topics: machine.topics().clone(),
+            has_old_subscription: machine.has_old_subscription(),
             coordinator,
             assignor: machine.assignor().map(str::to_owned),
             is_leader: machine.is_leader(),

@@ -74,12 +74,13 @@ fn group() -> impl Strategy<Value = (DescribedConsumerGroup, DescribedGroup)> {
                 .with_group_id(judge_group(&group))
                 .with_group_state(judge_text(&state))
                 .with_group_epoch(number)
-                .with_assignment_epoch(number)
+                .with_assignment_epoch(!number)
                 .with_assignor_name(judge_text(&assignor))
                 .with_members(judged)
                 .with_authorized_operations(number)
                 .with_unknown_tagged_fields(judge_tags());
-            (DescribedConsumerGroup { error: error.into(), message, group, state, assignor, members }, judged)
+            let (error, epoch) = (error.into(), number);
+            (DescribedConsumerGroup { error, message, group, state, epoch, assignor, members }, judged)
         },
     )
 }

@@ -5,14 +5,14 @@
 //! fails if:
 //!
 //! - a table that has started or caught up lacks a key that was written before that call;
-//! - a job has returned `Ok` without such a key;
+//! - a job has returned `Ok` without such a key, or so has `caught_up` for a member that was just added;
 //! - a join has expired an order that was paid in time;
 //! - one of them fails, or has not finished long after the last fault.
 //!
 //! | Purpose | Modules |
 //! |---|---|
 //! | The servers and the notes of a run | `scene` |
-//! | The compacted topic, its tables and its jobs | `prices` |
+//! | The compacted topic, and its readers | `prices` |
 //! | The join | `checkout` |
 
 mod checkout;

@@ -1,4 +1,4 @@
-//! A compacted topic, and the tables and jobs that must have read all of it.
+//! A compacted topic, and the tables, jobs and caches that must have read all of it.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use kafka_troupe::decoder::Utf8;
 use kafka_troupe::testkit::Run;
 use kafka_troupe::testkit::internals::Chance;
-use kafka_troupe::{HandlerError, Subscription, Table};
+use kafka_troupe::{HandlerError, Subscribed, Subscription, Table};
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::{sleep, timeout};
 
@@ -16,6 +16,7 @@ use super::PATIENCE;
 use super::scene::Scene;
 
 const TOPIC: &str = "prices";
+const EMPTY_TOPIC: &str = "empty";
 const PARTITIONS: usize = 12;
 /// The size of the record with which each partition begins.
 const FIRST_RECORD_BYTES: usize = 7_000;
@@ -38,6 +39,11 @@ pub fn add(run: &Run, scene: &Rc<Scene>) {
     });
     scene.repeat(run, "job", Duration::from_secs(12), async |scene, _| {
         judge(scene, "job", run_job(scene)).await;
+    });
+
+    scene.add_partitions(EMPTY_TOPIC, 1);
+    scene.repeat(run, "cache", Duration::from_secs(20), async |scene, _| {
+        judge(scene, "cache", fill_cache(scene)).await;
     });
 }
 
@@ -98,20 +104,51 @@ async fn run_job(scene: &Scene) -> Result<(), String> {
     let number = scene.note("jobs", format_args!("a job starts"));
     let config = scene.cluster.config(&format!("job-{number}")).build().expect("the configuration is valid");
 
-    let keys = Arc::<Mutex<BTreeSet<Vec<u8>>>>::default();
-    let handled = Arc::clone(&keys);
-    let prices = Subscription::topic(TOPIC).handle_async(async move |price| {
-        handled.lock().unwrap_or_else(PoisonError::into_inner).extend(price.key().map(<[u8]>::to_vec));
-        Ok::<_, HandlerError>(())
-    });
-
+    let keys = HandledKeys::default();
     let written = scene.count("prices");
-    let spawned = scene.cluster.builder(config).subscription(prices).spawn().await;
+    let spawned = scene.cluster.builder(config).subscription(keys.subscribe(TOPIC)).spawn().await;
     let member = spawned.map_err(|error| format!("failed job: {error}"))?;
     member.run_to_end().await.map_err(|error| format!("failed job: {error}"))?;
 
-    let keys = keys.lock().unwrap_or_else(PoisonError::into_inner);
-    check_keys("early end of a job", written, |key| keys.contains(key.as_bytes()))
+    check_keys("early end of a job", written, |key| keys.contains(key))
+}
+
+/// Adds the topic to a member that has just started, so that its assignment is the group's second.
+async fn fill_cache(scene: &Scene) -> Result<(), String> {
+    let number = scene.note("caches", format_args!("a cache starts"));
+    let config =
+        scene.cluster.config(&format!("cache-{number}")).build().expect("the configuration is valid");
+
+    let keys = HandledKeys::default();
+    let written = scene.count("prices");
+    let spawned = scene.cluster.builder(config).subscription(keys.subscribe(EMPTY_TOPIC)).spawn().await;
+    let member = spawned.map_err(|error| format!("failed cache: {error}"))?;
+
+    let added = member.subscribe().subscription(keys.subscribe(TOPIC)).spawn().await;
+    added.map_err(|error| format!("failed cache: {error}"))?;
+    member.caught_up().await.map_err(|error| format!("failed cache: {error}"))?;
+
+    let outcome = check_keys("incomplete cache", written, |key| keys.contains(key));
+    member.shutdown().await;
+    outcome
+}
+
+#[derive(Clone, Default)]
+struct HandledKeys(Arc<Mutex<BTreeSet<Vec<u8>>>>);
+
+impl HandledKeys {
+    fn subscribe(&self, topic: &str) -> Subscribed {
+        let keys = self.clone();
+
+        Subscription::topic(topic).handle_async(async move |record| {
+            keys.0.lock().unwrap_or_else(PoisonError::into_inner).extend(record.key().map(<[u8]>::to_vec));
+            Ok::<_, HandlerError>(())
+        })
+    }
+
+    fn contains(&self, key: &str) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(key.as_bytes())
+    }
 }
 
 fn check_keys(check: &str, written: u64, has_key: impl Fn(&str) -> bool) -> Result<(), String> {

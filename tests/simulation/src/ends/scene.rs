@@ -32,6 +32,8 @@ impl Scene {
             cluster.brokers().set_generation(broker, Generation::Kafka4);
         }
 
+        cluster.brokers().set_assignment_interval(Duration::from_secs(1));
+
         let scene = Self {
             cluster: run.cluster(cluster),
             has_epochs: !chooses(seed, "NoEpochs", 4),

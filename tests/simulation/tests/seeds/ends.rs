@@ -7,11 +7,11 @@ use crate::{assert_occurred, check, sum};
 /// If a change of timing loses an event, `cargo sim ends --from 0` prints the counts of further seeds.
 #[test]
 fn fixed_seeds_of_ends_pass_and_cover_every_fault() {
-    let counts = sum([0, 3, 4, 6, 10].map(|seed| check(END_SEEDS + seed)));
+    let counts = sum([0, 3, 4, 6, 8, 10].map(|seed| check(END_SEEDS + seed)));
 
     let faults = ["clusters without epochs", "deposals", "gaps", "new partitions", "quotas"];
     assert_occurred(&counts, &faults);
-    assert_occurred(&counts, &["jobs", "loaded tables", "orders"]);
+    assert_occurred(&counts, &["caches", "jobs", "loaded tables", "orders"]);
 }
 
 #[test]

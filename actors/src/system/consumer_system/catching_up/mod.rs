@@ -2,6 +2,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
+//! | `late_assignment` | waits until a member of a broker group has its partitions |
 //! | `scope` | chooses the logs, whose ends `services::log_ends` then lists |
 //! | `elections` | asks a new leader which of the fetched records it has |
 //! | `sources` | lets due timers wait for the sources of a fed topic, through `services::joins` |
@@ -15,6 +16,7 @@ mod discovery;
 mod elections;
 mod goal;
 mod job;
+mod late_assignment;
 mod obstacles;
 mod scope;
 #[cfg(feature = "state")]
@@ -33,6 +35,7 @@ use crate::base::tasks::with_runtime;
 use crate::services::log_ends::Requests;
 pub(crate) use goal::{Goal, POLL_INTERVAL, Wait};
 pub use job::Job;
+use late_assignment::until_assigned;
 pub(crate) use scope::Scope;
 
 /// The interval between the log lines of a long wait.
@@ -149,6 +152,17 @@ impl ConsumerHandle {
     pub async fn partition_caught_up(&self, topic: &str, partition: i32) -> Result<(), CatchUpError> {
         let partition = TopicPartition::new(topic, partition);
 
+        match self.reach_on_owner(&partition).await {
+            Err(CatchUpError::NotOwned(_)) => {}
+            outcome => return outcome,
+        }
+
+        try_join_all(self.with_added().iter().map(until_assigned)).await?;
+        self.reach_on_owner(&partition).await
+    }
+
+    /// Waits until the partition has caught up, if this member or an added one owns it.
+    async fn reach_on_owner(&self, partition: &TopicPartition) -> Result<(), CatchUpError> {
         for member in self.with_added() {
             match member.reach(Scope::Partition(partition.clone(), Requests::Own)).await {
                 Err(CatchUpError::NotOwned(_)) => {}
@@ -156,12 +170,13 @@ impl ConsumerHandle {
             }
         }
 
-        Err(CatchUpError::NotOwned(partition))
+        Err(CatchUpError::NotOwned(partition.clone()))
     }
 
     /// Waits until this member alone has caught up with its subscribed topics, each fed topic after its
     /// sources.
     async fn reach_subscribed(&self) -> Result<(), CatchUpError> {
+        until_assigned(self).await?;
         let mut outcome = self.reach(Scope::Stage(0)).await;
 
         // A failure is reported once all other partitions have caught up.

@@ -110,7 +110,7 @@ async fn list(claiming: &Claiming, scope: &Scope) -> Result<Listing, String> {
 }
 
 /// The member's topics and partitions, or `None` if it has not read its topics yet.
-async fn assignment(claiming: &Claiming) -> Option<Assignment> {
+pub(super) async fn assignment(claiming: &Claiming) -> Option<Assignment> {
     let state = claiming.group_session.send(DescribeMembership).await.map(|membership| membership.state);
     let mut assignment = claiming.coordinator.send(DescribeAssignment).await.ok().flatten()?;
 

@@ -106,9 +106,9 @@ impl Heartbeat {
 /// A KIP-848 group.
 ///
 /// A change of the subscriptions or their topics, or the removal of a member, raises the group epoch. The
-/// next heartbeat computes every member's *target* for that epoch. Each member then approaches its target in
-/// its own heartbeats: it first revokes what it must give up, and gets a partition only when no other member
-/// has it.
+/// first heartbeat after the assignment interval computes every member's *target* for that epoch. Each member
+/// then approaches its target in its own heartbeats: it first revokes what it must give up, and gets a
+/// partition only when no other member has it.
 ///
 /// Unlike a broker, the group has no size limit, and ignores racks and regular expressions.
 #[derive(Default)]
@@ -117,6 +117,8 @@ pub(super) struct Consumer {
     pub(super) epoch: i32,
     /// The group epoch for which the members' targets were computed.
     pub(super) target_epoch: i32,
+    /// When they were computed.
+    targets_at: Option<Instant>,
     pub(super) members: BTreeMap<StrBytes, Member>,
     /// The subscribed topics at the last heartbeat.
     topics: Topics,
@@ -224,6 +226,7 @@ impl Consumer {
         beat: &Heartbeat,
         sender: Sender,
         session_timeout: Duration,
+        assignment_interval: Duration,
         topics: Topics,
     ) -> Result<HeartbeatReply, Error> {
         let member = self.admit(beat)?;
@@ -246,7 +249,9 @@ impl Consumer {
         let has_new_subscription = member.update(beat);
 
         self.update_epoch(has_new_subscription, topics);
-        if self.epoch > self.target_epoch {
+        // `GroupMetadataManager.canComputeNextTargetAssignment`
+        let may_assign = self.targets_at.is_none_or(|last| last.elapsed() >= assignment_interval);
+        if self.epoch > self.target_epoch && may_assign {
             self.update_targets();
         }
 
@@ -303,9 +308,9 @@ impl Consumer {
     fn update_epoch(&mut self, has_new_subscription: bool, mut topics: Topics) {
         topics.retain(|name, _| self.members.values().any(|member| member.topics.contains(name)));
 
-        // A new group leaves epoch 0 even if its first member subscribes to nothing.
+        // A new group has epoch 1 (`ModernGroup`), and leaves it even for an empty subscription.
         if self.epoch == JOIN || has_new_subscription || topics != self.topics {
-            self.epoch += 1;
+            self.epoch = self.epoch.max(1) + 1;
             self.topics = topics;
         }
     }
@@ -321,6 +326,7 @@ impl Consumer {
 
         assign(&mut members, &self.topics);
         self.target_epoch = self.epoch;
+        self.targets_at = Some(Instant::now());
     }
 
     /// The assignor that most members ask for (`ConsumerGroup.preferredServerAssignor`), or else `uniform`.

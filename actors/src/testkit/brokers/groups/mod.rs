@@ -104,6 +104,8 @@ pub(super) struct Groups {
     session_timeout: Duration,
     /// `group.consumer.heartbeat.interval.ms`.
     heartbeat_interval: Duration,
+    /// `group.consumer.assignment.interval.ms`.
+    assignment_interval: Duration,
     /// The settings that DescribeConfigs reports, by topic and key.
     topic_configs: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -115,6 +117,7 @@ impl Default for Groups {
             issued_ids: 0,
             session_timeout: Duration::from_secs(45),
             heartbeat_interval: Duration::from_secs(5),
+            assignment_interval: Duration::ZERO,
             topic_configs: BTreeMap::new(),
         }
     }
@@ -181,6 +184,13 @@ impl MemoryBrokers {
         let groups = state.coordinator.groups();
         groups.session_timeout = timeout;
         groups.heartbeat_interval = heartbeat_interval;
+    }
+
+    /// Sets the least time between two assignments of a KIP-848 group. The default is none, and that of
+    /// Kafka 4.4 is a second.
+    #[doc(hidden)]
+    pub fn set_assignment_interval(&self, interval: Duration) {
+        self.state().coordinator.groups().assignment_interval = interval;
     }
 }
 

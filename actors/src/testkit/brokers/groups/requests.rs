@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages as wire;
+use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use kafka_troupe_proto::kafka::frame::ApiKey;
@@ -255,12 +256,12 @@ impl Call<'_> {
             require(is_allowed, Error::TopicAuthorizationFailed)?;
             beat.validate()?;
 
-            let session_timeout = groups.session_timeout;
+            let Groups { session_timeout, assignment_interval, .. } = *groups;
             let group = match beat.epoch {
                 JOIN => groups.consumer_to_join(&beat.group)?,
                 _ => groups.consumer(&beat.group)?,
             };
-            group.heartbeat(&beat, self.sender.clone(), session_timeout, topics)
+            group.heartbeat(&beat, self.sender.clone(), session_timeout, assignment_interval, topics)
         };
 
         let result = if self.remembers(&beat.member, beat.epoch) {
@@ -297,10 +298,24 @@ impl Call<'_> {
     ) -> wire::ConsumerGroupDescribeResponse {
         let topics = self.brokers.state().topic_table();
         let groups = request.group_ids.into_iter().map(|id| {
-            let (group, code) = split(self.with_groups(|groups| groups.describe_consumer(&id, &topics)));
+            let described = self.with_groups(|groups| groups.describe_consumer(&id, &topics));
+            let (group, code) = split(described.and_then(|group| self.hide_denied_group(group)));
             group.with_group_id(id).with_error_code(code)
         });
         wire::ConsumerGroupDescribeResponse::default().with_groups(groups.collect())
+    }
+
+    /// A group is described only to those who may describe all its assigned topics
+    /// (`KafkaApis.handleConsumerGroupDescribe`).
+    fn hide_denied_group(&self, group: DescribedGroup) -> Result<DescribedGroup, Error> {
+        let assignments =
+            group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+        let is_allowed = assignments
+            .flat_map(|assignment| &assignment.topic_partitions)
+            .all(|topic| self.brokers.state().authorize(&topic.topic_name, TopicAccess::Describe).is_ok());
+
+        require(is_allowed, Error::TopicAuthorizationFailed)?;
+        Ok(group)
     }
 
     fn describe_configs(&self, request: wire::DescribeConfigsRequest) -> wire::DescribeConfigsResponse {
