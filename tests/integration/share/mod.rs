@@ -4,6 +4,7 @@ mod conformance;
 pub mod members;
 mod queues;
 mod stage;
+mod timers;
 
 use crate::support::*;
 

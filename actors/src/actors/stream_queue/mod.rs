@@ -138,6 +138,7 @@ pub(crate) use {
         lost_actor::why_stopped,
         policy::{Marks, PARTITION_STOPPED, RetryReport},
     },
+    turns::turn::OwnTurns,
 };
 
 use crate::actors::broker_fetcher::Assigned;

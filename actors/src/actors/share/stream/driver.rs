@@ -20,7 +20,7 @@ use crate::actors::share::backlog::Backlog;
 use crate::actors::share::job::{Job, JobState, Work};
 use crate::actors::share::slice::Slice;
 use crate::actors::stream_queue::{
-    Blame, Called as _, Cancelled, Ending, Pending, PendingOutcome, RecordCallee, RecordDriver,
+    Blame, Called as _, Cancelled, Ending, OwnTurns, Pending, PendingOutcome, RecordCallee, RecordDriver,
 };
 use crate::base::sync::lock;
 use crate::data::lease::BootInstant;
@@ -43,6 +43,9 @@ pub(super) struct Driver {
     current: Option<Job>,
     buffer: JobBuffer,
     review_timer: Option<Pin<Box<Sleep>>>,
+    /// Lets the thread run its timers. A wake-up does not, because actix polls the driver again at once if a
+    /// call has added a future to the actor's context.
+    turns: OwnTurns,
 }
 
 /// Fills a driver's [`Slice`] from the backlog, and flushes it.
@@ -211,7 +214,7 @@ impl Driver {
         let pending = Pending::new(&handler.stream.handling);
         let buffer = JobBuffer::new(handler);
 
-        Self { pending, current: None, buffer, review_timer: None }
+        Self { pending, current: None, buffer, review_timer: None, turns: OwnTurns::default() }
     }
 
     /// Polls a call, and begins one if a place is free. Returns `false` if there is nothing to do.
@@ -338,7 +341,7 @@ impl RecordDriver for Driver {
         self.review_calls(task);
         self.pending.register(task.waker());
 
-        let has_more = self.work(callee, task.waker());
+        let has_more = self.turns.poll(task).is_ready() && self.work(callee, task.waker());
         if !has_more {
             self.buffer.rest(task);
             self.pending.rest();
