@@ -74,7 +74,9 @@ impl ConsumerConfigBuilder {
     /// no known key is skipped without a warning if it may be meant for something else.
     fn variable(mut self, prefix: &str, name: String, value: &OsStr) -> Self {
         let Some(unprefixed) = name.strip_prefix(prefix) else { return self };
-        let key = key_of(unprefixed);
+        // `LOG_LEVEL` stands for librdkafka's `log_level`, which has no dots.
+        let literal = unprefixed.to_lowercase();
+        let key = if is_key_of_any_client(&literal) { literal } else { key_of(unprefixed) };
         let text = value.to_string_lossy();
 
         let is_known = keys().any(|known| known == key) || !matches!(Known::of(&key), Known::No);
@@ -268,6 +270,7 @@ mod tests {
         assert!(!refused(overridden).contains("KAFKA"));
         let missing = ConsumerConfig::from_env("NO_SUCH_PREFIX").unwrap_err().to_string();
         assert!(missing.contains("set NO_SUCH_PREFIX_GROUP_ID"), "{missing}");
+        with(&[("KAFKA_LOG_LEVEL", "7")]).strict().build().unwrap();
         let report = with(&[("KAFKA_TOPIC2", "orders")]).strict().build().unwrap_err();
         assert_eq!(report.to_string(), "Variable KAFKA_TOPIC2 sets no property");
         let report = with(&[("KAFKA_CLIENT_IDD", "hunter2")]).build_with_report().unwrap().report;

@@ -8,6 +8,7 @@ use super::*;
 
 /// The largest request that Azure Event Hubs takes.
 const EVENT_HUBS: usize = 1_046_528;
+const ADVICE: &str = "troupe.output.record.max.bytes=1000000";
 /// The size of a request's header, if the client id has up to 20 bytes.
 const HEADER: usize = 30;
 static VALUE: [u8; 1_000] = [0; _];
@@ -123,12 +124,26 @@ fn the_largest_record_goes_alone_and_holds_up_no_other_partition() {
             assert_eq!((one.unwrap().offset, other.unwrap().offset), (Some(0), Some(0)));
             assert!(sizes.all().iter().all(|size| *size < 1_048_200), "{:?}", sizes.all());
             if limit == EVENT_HUBS {
-                assert_mentions(&largest.unwrap_err().to_string(), &["socket.request.max.bytes"]);
+                assert_mentions(&largest.unwrap_err().to_string(), &["socket.request.max.bytes", ADVICE]);
             } else {
                 largest.unwrap();
             }
         });
     }
+}
+
+#[test]
+fn with_the_advised_limit_a_record_that_is_too_large_for_the_broker_fails_alone() {
+    run(async |cluster| {
+        cluster.create_topic(OUT, 1);
+        limit_requests(cluster, EVENT_HUBS);
+        let producer = producer(cluster, &[ADVICE.split_once('=').unwrap()]).await;
+
+        for bytes in [999_000, 1_000_001, 1_046_400, 1_047_000, 10] {
+            let sent = timeout(secs(1), producer.send(Outgoing::to(OUT).value(vec![0; bytes]))).await;
+            assert_eq!(sent.unwrap().is_ok(), bytes < 1_000_000, "{bytes}");
+        }
+    });
 }
 
 #[test]

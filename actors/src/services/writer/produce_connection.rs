@@ -122,7 +122,10 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
 
         match largest {
             Some(&bytes) if error.problem.is_hang_up() && RequestLimit::DEFAULT.is_exceeded_by(bytes) => {
-                format!("{error}; a record of {bytes} bytes may exceed the broker's socket.request.max.bytes")
+                format!(
+                    "{error}; a record of {bytes} bytes may exceed the broker's socket.request.max.bytes; \
+                     raise that, or set troupe.output.record.max.bytes=1000000 to fail such a record alone"
+                )
             }
             _ => error.to_string(),
         }

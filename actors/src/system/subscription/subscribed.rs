@@ -240,8 +240,8 @@ fn check_name(name: &str) -> Result<(), String> {
     };
 
     Err(format!(
-        "topic {name:?}: {why}; pass a pattern to Subscription::matching, and several names to \
-         Subscription::topics"
+        "topic {name:?}: {why}; pass a pattern for whole names, such as feed-.*, to \
+         Subscription::matching, and several names to Subscription::topics"
     ))
 }
 

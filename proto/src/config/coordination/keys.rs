@@ -142,7 +142,10 @@ const IGNORED: &[(&str, &str)] = &[
         "reconnect.backoff.ms reconnect.backoff.max.ms retry.backoff.max.ms fetch.error.backoff.ms",
         "use retry.backoff.ms, or offsets.channel.backoff.ms for commits",
     ),
-    ("socket.connection.setup.timeout.ms socket.connection.setup.timeout.max.ms", "use request.timeout.ms"),
+    (
+        "socket.connection.setup.timeout.ms socket.connection.setup.timeout.max.ms",
+        "remove it, because socket.timeout.ms also limits the setup",
+    ),
     (
         "connections.max.idle.ms socket.keepalive.enable api.version.request \
          broker.address.family broker.version.fallback api.version.fallback.ms socket.nagle.disable \
