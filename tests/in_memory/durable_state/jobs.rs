@@ -140,6 +140,24 @@ fn the_rerun_of_one_static_member_commits_the_timers_of_a_dead_one() {
 }
 
 #[test]
+fn a_job_commits_the_timers_of_a_dead_member_that_a_deposed_coordinator_still_lists() {
+    run_with_state(async |cluster| {
+        create_topics(cluster, 2);
+        let dead = keeper(cluster, "dead").await;
+        (0..2).for_each(|partition| produce_to(cluster, partition, &["wake overdue 3"]));
+        commit(cluster, &[]).await;
+
+        cluster.kill(&dead).await;
+        cluster.brokers().depose(0, 1);
+        sleep(secs(5)).await;
+
+        let job = builder(cluster, "a", &[ON]).subscription(keeping()).spawn().await.unwrap();
+        timeout(secs(600), job.run_to_end()).await.unwrap().unwrap();
+        assert_eq!(output(cluster).len(), 2);
+    });
+}
+
+#[test]
 fn a_job_that_waits_for_an_operator_outlasts_a_missing_changelog() {
     for (patience, is_finished) in [(None, false), (Some(secs(10)), false), (Some(secs(60)), true)] {
         run_in(Group::Cooperative, async |cluster| {

@@ -75,6 +75,22 @@ fn a_job_reads_the_records_and_the_partitions_that_the_deposed_broker_lacks() {
 }
 
 #[test]
+fn a_job_of_a_zookeeper_group_reads_the_new_leaders_records() {
+    for new_cluster in [cluster_in, bootstrapped] {
+        run_on(
+            || new_cluster(Group::ZooKeeper, 3),
+            async |cluster| {
+                cluster.brokers().set_leader_epoch(&orders(0), 0);
+                write(cluster, "a=old");
+                depose(cluster);
+
+                assert_eq!(job(cluster, topic()).await, ["old", "new"]);
+            },
+        );
+    }
+}
+
+#[test]
 fn a_job_with_a_filter_reads_a_topic_that_the_deposed_broker_lacks() {
     in_each_cluster(async |cluster| {
         depose(cluster);

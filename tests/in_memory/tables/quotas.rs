@@ -5,13 +5,17 @@ use super::*;
 const PARTITIONS: i32 = 24;
 
 /// Each response has room for four partitions, and is followed by a pause of about 20 s.
+fn fill_and_throttle(cluster: &TestCluster) {
+    cluster.create_topic("orders", PARTITIONS as usize);
+    for partition in 0..PARTITIONS {
+        write_at(cluster, partition, 0, &format!("{partition}={}", "x".repeat(9_000)));
+    }
+    cluster.brokers().set_fetch_quota(Some(4_000));
+}
+
 fn with_slow_topic(test: impl AsyncFnOnce(&TestCluster)) {
     with_topic(async |cluster| {
-        cluster.create_topic("orders", PARTITIONS as usize);
-        for partition in 0..PARTITIONS {
-            write_at(cluster, partition, 0, &format!("{partition}={}", "x".repeat(9_000)));
-        }
-        cluster.brokers().set_fetch_quota(Some(4_000));
+        fill_and_throttle(cluster);
         test(cluster).await;
     });
 }
@@ -37,6 +41,32 @@ fn a_job_under_a_quota_handles_all_records_of_a_compacted_topic() {
 
         timeout(secs(300), member.run_to_end()).await.unwrap().unwrap();
         assert_eq!(handled.count() as i32, PARTITIONS);
+    });
+}
+
+#[test]
+fn a_job_of_a_zookeeper_group_under_a_quota_handles_all_records_too() {
+    run_in(Group::ZooKeeper, async |cluster| {
+        cluster.brokers().set_cleanup_policy("orders", "compact");
+        fill_and_throttle(cluster);
+        let (handled, handler) = recording();
+        let member = start(cluster, &[], topic().handle(handler)).await;
+
+        timeout(secs(300), member.run_to_end()).await.unwrap().unwrap();
+        assert_eq!(handled.count() as i32, PARTITIONS);
+    });
+}
+
+#[test]
+fn the_admins_reader_under_a_quota_reads_all_records_of_a_compacted_topic() {
+    with_slow_topic(async |cluster| {
+        let mut reader = cluster.admin().await.read_topic("orders").await.unwrap();
+
+        let mut count = 0;
+        while let Some(record) = reader.next().await {
+            count += record.map(|_| 1).unwrap();
+        }
+        assert_eq!(count, PARTITIONS);
     });
 }
 

@@ -1,4 +1,8 @@
-//! A coordinator that is cut off from its controller keeps answering heartbeats after another broker has replaced it.
+//! A broker that is cut off from its controller keeps answering as a coordinator and a leader after another broker has
+//! replaced it.
+
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription, Table};
 
 use super::*;
 
@@ -41,4 +45,31 @@ fn a_member_of_an_isolated_coordinator_stops_before_it_is_replaced(version: Kafk
         second.leave();
         group.history().check_nothing_is_skipped();
     }
+}
+
+#[test]
+fn a_table_and_a_job_read_to_the_end_of_the_new_leader_beside_a_deposed_one() {
+    let cluster = two_brokers(V3_9_1).proxied_control(COORDINATOR).start().unwrap();
+    let source = replicated(&cluster, 2);
+    let group = coordinated(&source, "deposed", STICKY);
+    let config =
+        || ConsumerConfig::builder().bootstrap_servers(cluster.broker(1).address()).group_id(&group.name);
+    let table = Table::builder(config().build().unwrap(), "replicated", (Utf8, Utf8)).start().wait().unwrap();
+
+    cluster.control_proxy().unwrap().cut();
+    let healthy = troupe_cluster::Client::new(cluster.broker(0).address());
+    until("new leaders", || healthy.partitions("replicated").unwrap().iter().all(|it| it.leader == 0));
+
+    let keyed =
+        |number: i32| ProduceRecord { key: Some(number.to_string().into()), ..ProduceRecord::value("x") };
+    healthy.produce("replicated", (0..10).map(keyed)).unwrap();
+
+    table.caught_up().wait().unwrap();
+    assert!((0..10).all(|number| table.get(&number.to_string()).unwrap().is_some()));
+
+    let records = Subscription::topic("replicated").handle_async(async |_| anyhow::Ok(()));
+    let job =
+        ConsumerSystem::builder(config().build().unwrap()).subscription(records).spawn().wait().unwrap();
+    job.run_to_end().wait().unwrap();
+    assert_eq!(healthy.committed_offsets(&group.name, "replicated").unwrap().values().sum::<i64>(), 10);
 }

@@ -1,4 +1,4 @@
-//! A `Producer` whose partitions lose their leader.
+//! A `Producer` whose partitions lose their leader, or whose broker refuses requests or records.
 
 use kafka_troupe::ConsumerConfig;
 use kafka_troupe::producer::{Delivery, Producer};
@@ -84,4 +84,53 @@ fn close_returns_the_rejections_whose_deliveries_are_held() {
     producer.flush().wait().unwrap();
     assert_eq!(producer.close(Duration::from_secs(10)).wait().unwrap_err().not_stored, 2);
     assert_eq!(cluster.log_end_offsets(topic).unwrap(), [8]);
+}
+
+#[test]
+fn a_backlog_is_stored_by_a_broker_that_closes_the_connection_above_the_request_size_of_event_hubs() {
+    let builder = Cluster::like_shared(V4_4_0).broker_property("socket.request.max.bytes", "1046528");
+    let cluster = builder.start().unwrap();
+    cluster.create_topic(TOPIC, 8, 1).unwrap();
+
+    let producer =
+        Producer::start(ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap())).wait().unwrap();
+
+    // A new cluster refuses the first requests for a producer id.
+    producer.send(Outgoing::to(TOPIC).partition(0).value("first")).wait().unwrap();
+    let failures_at_start = producer.status().output.failures;
+
+    let enqueue_all = async {
+        for number in 1..8_000 {
+            let record = Outgoing::to(TOPIC).partition(number % 8).value([b'v'; 1_000]);
+            drop(producer.enqueue(record).await.unwrap());
+        }
+    };
+    enqueue_all.wait();
+
+    producer.close(troupe_cluster::PATIENCE).wait().unwrap();
+    assert_eq!(cluster.log_end_offsets(TOPIC).unwrap(), [1_000; 8]);
+    assert_eq!(producer.status().output.failures, failures_at_start);
+}
+
+#[test]
+fn records_that_a_compacted_topic_rejects_fail_none_of_their_neighbours() {
+    let (cluster, topic) = (Cluster::shared(V4_4_0), "rejected-neighbours");
+    cluster.create_topic_with(topic, 1, 1, &[("cleanup.policy", "compact")]).unwrap();
+    let producer =
+        Producer::start(ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap())).wait().unwrap();
+
+    let has_key = |number: usize| number % 10 != 0;
+    let failed = async {
+        let mut deliveries = Vec::new();
+        for number in 0..5_000 {
+            let key = has_key(number).then(|| number.to_string().into_bytes());
+            deliveries.push(producer.enqueue(Outgoing::to(topic).key(key).value("v")).await.unwrap());
+        }
+
+        let results = futures_util::future::join_all(deliveries).await;
+        Vec::from_iter((0..5_000).filter(|number| results[*number].is_err()))
+    };
+
+    assert_eq!(failed.wait(), Vec::from_iter((0..5_000).step_by(10)));
+    assert_eq!(cluster.log_end_offsets(topic).unwrap(), [4_500]);
 }

@@ -16,7 +16,8 @@ const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 /// A response that arrives faster than this has delayed nobody.
 const SLOW_RESPONSE: Duration = Duration::from_millis(250);
 
-/// Throttled responses count as progress for so long after the last records. Others then use up the quota.
+/// Throttled responses count as progress for so long after the last records. A longer throttling means that
+/// other clients use up a shared quota, which is reported as a stall.
 const LONGEST_THROTTLING: Duration = Duration::from_secs(60);
 
 impl Rotation {
