@@ -313,6 +313,120 @@ fn the_dropped_output_of_a_failed_call_does_not_count_as_written() {
     });
 }
 
+/// Runs like [`run_from`], with a handler that fails for these offsets.
+async fn run_failing(cluster: &TestCluster, stored: i64, bad: &'static [i64]) {
+    run_from(cluster, stored, |output| {
+        topic().on_failure(super::lettering()).handle_async(async move |record| {
+            anyhow::ensure!(!bad.contains(&record.offset()), "a bad record");
+            Ok(output.emit(&record, Outgoing::to(OUT).value(record.offset().to_string()))?)
+        })
+    })
+    .await;
+}
+
+#[test]
+fn a_restart_before_the_last_dead_letters_does_not_write_them_again() {
+    on_brokers(async |cluster| {
+        cluster.brokers().set_leader_epoch(&orders(0), 0);
+        produce_batch(cluster, &["x"; 5]);
+
+        for stored in [0, 3, 3] {
+            run_failing(cluster, stored, &[3, 4]).await;
+            assert_eq!((events(cluster), letters(cluster)), (vec![0, 1, 2], vec![3, 4]));
+            assert_eq!(committed(cluster, 0), Some(5));
+        }
+    });
+}
+
+#[test]
+fn a_replayed_record_that_fails_for_the_first_time_gets_one_dead_letter() {
+    on_brokers(async |cluster| {
+        produce_batch(cluster, &["x"; 6]);
+        run_failing(cluster, 0, &[2, 5]).await;
+
+        for _ in 0..2 {
+            run_failing(cluster, 1, &[2, 3, 5]).await;
+            assert_eq!((events(cluster), letters(cluster)), (vec![0, 1, 3, 4], vec![2, 5, 3]));
+        }
+    });
+}
+
+/// Otherwise the store would pass the record, and a crash would lose the letter.
+#[test]
+fn later_records_of_a_replay_wait_for_its_letter() {
+    for way in [Way::Actor, Way::Closure, Way::Batches, Way::ByPartition, Way::GatheredClosure] {
+        on_brokers(async |cluster| {
+            super::produce_one_bad_record(cluster);
+            run_failing(cluster, 0, &[]).await;
+
+            let database = super::Database::default();
+            super::letters_are_delayed(cluster, true);
+            let declared = builder(cluster, "a", &[EXACTLY_ONCE]).emits_for_repeats();
+            let loading = declared.on_assigned(async |_| anyhow::Ok(vec![(orders(0), 0)]));
+            let _member = loading.subscription(database.subscribe(way)).start().await.unwrap();
+
+            sleep(secs(20)).await;
+            assert_eq!(database.rows.unread(), Vec::from_iter(0..10), "{way:?}");
+
+            super::letters_are_delayed(cluster, false);
+            sleep(secs(20)).await;
+            assert_eq!((database.rows.unread(), letters(cluster)), (Vec::from_iter(11..30), vec![10]));
+        });
+    }
+}
+
+#[test]
+fn a_letter_of_a_replay_is_listed_before_the_next_crash() {
+    on_brokers(async |cluster| {
+        // The commits that renew the lease cover only the first partition.
+        cluster.create_topic("orders", 2);
+        produce_to(cluster, 1, &["x"; 3]);
+
+        for last_fails in [false, true, true] {
+            let builder =
+                builder(cluster, "a", &[EXACTLY_ONCE, ("group.instance.id", "a")]).emits_for_repeats();
+            let output = builder.output();
+            let subscribed = topic().on_failure(super::lettering()).handle_async(async move |record| {
+                anyhow::ensure!(!last_fails || record.offset() < 2, "a bad record");
+                Ok(output.emit(&record, Outgoing::to(OUT).value("event"))?)
+            });
+
+            let loading = builder.on_assigned(async |_| anyhow::Ok(vec![(orders(1), 0)]));
+            let member = loading.subscription(subscribed).start().await.unwrap();
+            sleep(secs(20)).await;
+            cluster.kill(&member).await;
+        }
+        assert_eq!(letters(cluster), [2]);
+    });
+}
+
+#[test]
+fn a_replay_loses_no_letter_of_a_record_that_is_older_than_all_listed_ones() {
+    const LISTED: &[i64] = &[10, 12, 14, 16, 18, 20, 22, 24, 26, 28, 30, 32, 34, 36, 38, 40];
+
+    on_brokers(async |cluster| {
+        produce_batch(cluster, &["x"; 42]);
+        run_failing(cluster, 0, LISTED).await;
+        run_failing(cluster, 3, &[5, 40]).await;
+
+        assert_eq!(letters(cluster), [LISTED, &[5]].concat());
+    });
+}
+
+#[test]
+fn a_record_that_has_taken_the_offset_of_a_dead_letter_gets_its_own() {
+    on_brokers(async |cluster| {
+        cluster.brokers().set_leader_epoch(&orders(0), 0);
+        produce(cluster, &["x"; 2]);
+        run_failing(cluster, 0, &[1]).await;
+
+        cluster.brokers().truncate(&orders(0), 1);
+        produce(cluster, &["other"]);
+        run_failing(cluster, 1, &[1]).await;
+        assert_eq!(letters(cluster), [1, 1]);
+    });
+}
+
 #[test]
 fn a_total_counts_as_the_output_of_its_whole_batch() {
     on_brokers(async |cluster| {

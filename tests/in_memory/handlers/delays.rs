@@ -1,6 +1,7 @@
 //! `Subscription::delay`. The test's clock begins at second 1.
 
 use kafka_troupe::testkit::TestRecord;
+use kafka_troupe_actors::testkit::OffsetsFault;
 
 use crate::harness::*;
 
@@ -109,6 +110,142 @@ fn a_record_without_a_usable_timestamp_waits_one_delay_from_when_it_was_seen() {
                 let waited = handled - written.parse::<u64>().unwrap();
                 assert!((60..=75).contains(&waited), "{timestamp}: {written} at {handled}");
             }
+        });
+    }
+}
+
+/// A year after the start of the test's clock, and no timestamp.
+const UNUSABLE: [i64; 2] = [365 * 86_400_000, -1];
+
+impl Scene<'_> {
+    /// Runs a member for a third of the delay, again and again. Each has the same instance id, so that it
+    /// need not wait for a killed one.
+    async fn restart_often(&self, properties: &[Property<'_>], kills: bool) {
+        for _ in 0..9 {
+            let subscribed = with_closure(topic().delay(DELAY), self.work());
+            let member = start(self.cluster, properties, subscribed).await;
+            sleep(DELAY / 3).await;
+
+            if kills {
+                self.cluster.kill(&member).await;
+            } else {
+                member.shutdown().await;
+            }
+        }
+    }
+}
+
+#[test]
+fn restarts_do_not_prolong_the_wait_of_a_record_without_a_usable_timestamp() {
+    let is_static = ("group.instance.id", "a");
+    let cases: [(Group, &[Property], bool); 4] = [
+        (Group::Consumer, &[], false),
+        (Group::Cooperative, &[is_static, DAILY_COMMIT], true),
+        (Group::Cooperative, &[is_static, EXACTLY_ONCE], true),
+        (Group::ZooKeeper, &[("offsets.storage", "kafka")], false),
+    ];
+
+    for (kind, properties, kills) in cases {
+        for timestamp in UNUSABLE {
+            run_in(kind, async |cluster| {
+                // The commits that renew the lease cover only the first partition.
+                let scene = Scene::new(cluster);
+                cluster.create_topic("orders", 2);
+                scene.produce(1, "undated", timestamp);
+                scene.produce(1, "behind", 0);
+                scene.restart_often(properties, kills).await;
+
+                let calls = scene.calls.all();
+                assert!(calls.len() >= 2, "{properties:?}: {calls:?}");
+                assert_eq!((&*calls[0].0, &*calls[1].0), ("undated", "behind"));
+                assert!((61..70).contains(&calls[0].1), "{properties:?}: {calls:?}");
+            });
+        }
+    }
+}
+
+/// The application's offset is behind the committed one, as after a dead letter.
+#[test]
+fn a_start_offset_does_not_prolong_the_wait_of_a_record_without_a_usable_timestamp() {
+    for properties in [&[][..], &[EXACTLY_ONCE]] {
+        run_in(Group::Cooperative, async |cluster| {
+            let scene = Scene::new(cluster);
+            sleep(DELAY).await;
+            scene.produce(0, "due", 0);
+            scene.produce(0, "undated", -1);
+
+            for _ in 0..4 {
+                let storing = builder(cluster, "a", properties).stores_offsets();
+                let loading = storing.on_assigned(async |_| anyhow::Ok(vec![(orders(0), 0)]));
+                let subscribed = with_closure(topic().delay(DELAY), scene.work());
+
+                let member = loading.subscription(subscribed).start().await.unwrap();
+                sleep(DELAY / 3).await;
+                member.shutdown().await;
+            }
+            assert_eq!(scene.calls.all().last().unwrap().0, "undated");
+        });
+    }
+}
+
+#[test]
+fn a_broker_that_refuses_a_stamp_with_a_sighting_gets_one_without() {
+    run_in(Group::Cooperative, async |cluster| {
+        let (scene, (log, _guard)) = (Scene::new(cluster), Log::begin());
+        let member = scene.start("a", DELAY).await;
+        sleep(secs(2)).await;
+
+        let too_large = ErrorCode::OffsetMetadataTooLarge.code();
+        cluster.brokers().spoil_offsets(OffsetsFault::CommitRefused(orders(0), too_large));
+        scene.produce(0, "undated", -1);
+        sleep(secs(10)).await;
+        member.shutdown().await;
+
+        let metadata = cluster.brokers().stored_metadata("g", &orders(0)).unwrap();
+        assert!(metadata.starts_with("troupe:") && !metadata.contains("seen"), "{metadata}");
+        assert_eq!(log.count("raise it to 1024"), 1);
+    });
+}
+
+#[test]
+fn without_stamps_a_later_record_that_is_due_releases_those_without_a_usable_timestamp() {
+    for (kind, properties) in [(Group::ZooKeeper, &[][..]), (Group::Cooperative, &[NO_AUTO_COMMIT])] {
+        run_in(kind, async |cluster| {
+            let (scene, (log, _guard)) = (Scene::new(cluster), Log::begin());
+            UNUSABLE.into_iter().for_each(|timestamp| scene.produce(0, "undated", timestamp));
+            let first = start(cluster, properties, with_closure(topic().delay(DELAY), scene.work())).await;
+            sleep(secs(9)).await;
+            first.shutdown().await;
+            assert_eq!(log.count("a restart begins its wait again"), 1);
+
+            scene.produce(0, "behind", 10_000);
+            scene.restart_often(properties, false).await;
+
+            let calls = scene.calls.take(3).await;
+            assert!(calls.iter().all(|(_, second)| (70..75).contains(second)), "{calls:?}");
+        });
+    }
+}
+
+#[test]
+fn an_earlier_owners_sighting_hastens_no_dated_record_and_ends_with_a_seek() {
+    for seeks in [false, true] {
+        run_in(Group::Cooperative, async |cluster| {
+            let scene = Scene::new(cluster);
+            scene.produce(0, "undated", -1);
+            scene.produce(0, "dated", 31_000);
+
+            let first = scene.start("a", DELAY).await;
+            sleep(secs(40)).await;
+            if seeks {
+                first.seek("orders", 0, 0).await.unwrap();
+            }
+            first.shutdown().await;
+
+            let _second = scene.start("b", DELAY).await;
+            sleep(DELAY).await;
+            let expected = if seeks { "undated@101 dated@101" } else { "undated@61 dated@91" };
+            assert_eq!(scene.take(2).await, expected);
         });
     }
 }

@@ -1,5 +1,7 @@
 //! Lag stays fresh whether or not a partition is fetched, and lag without progress is reported.
 
+use kafka_troupe_proto::kafka::records::NewRecord;
+
 use crate::harness::*;
 
 const MAX_AGE: Duration = secs(10);
@@ -186,5 +188,30 @@ impl Handler<Restart> for Script {
 
     fn handle(&mut self, _: Restart, ctx: &mut Context<Self>) {
         ctx.stop();
+    }
+}
+
+#[test]
+fn the_time_lag_is_that_of_the_waiting_record_and_not_of_an_old_one_before_it() {
+    for in_flight in [None, Some(InFlight::window(4))] {
+        run_timed(async |cluster| {
+            let day = secs(86_400);
+            sleep(day).await;
+
+            let record = |timestamp| NewRecord { timestamp, ..NewRecord::default() };
+            cluster.brokers().append_records(&orders(0), &[1_000, 86_390_000, 86_401_000].map(record));
+
+            let subscription = in_flight.map_or_else(topic, |limit| topic().in_flight(limit));
+            let subscribed = subscription.handle_async(async |record| {
+                if record.offset() == 1 {
+                    std::future::pending::<()>().await;
+                }
+                anyhow::Ok(())
+            });
+            let member = start(cluster, &[], subscribed).await;
+            sleep(secs(1)).await;
+
+            assert_eq!(member.status().await.unwrap().time_lags[&orders(0)].as_secs(), 12);
+        });
     }
 }

@@ -8,7 +8,7 @@ use actix::prelude::*;
 use futures_util::FutureExt;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
-use kafka_troupe_proto::group::start::{self, Origin, Stamp, Survey, TopicIdentity};
+use kafka_troupe_proto::group::start::{self, Notes, Origin, Stamp, Survey, TopicIdentity};
 use kafka_troupe_proto::group::{Generation, Input, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use tokio::time::Instant;
@@ -55,10 +55,8 @@ pub(super) struct ReadyStart {
     position: Position,
     /// Where the position comes from, with the stamp and the leader epoch that the claim takes over.
     decided: start::Start,
-    /// The seal of durable state in the stored offset's stamp, or 0.
-    seal: u64,
-    /// The offset from which no input has had output, if the stamp says so.
-    output_end: Option<i64>,
+    /// What the previous owner has added to the stored offset's stamp.
+    notes: Notes,
     /// The topic incarnation against which the position was validated.
     incarnation: Option<Incarnation>,
 }
@@ -190,9 +188,8 @@ impl Core {
             decided.stamp.partitions = decided.stamp.partitions.min(most_partitions);
         }
 
-        let seal = Stamp::seal_in(&found.evidence.in_kafka.metadata);
-        let output_end = Stamp::output_end_in(&found.evidence.in_kafka.metadata);
-        ReadyStart { position: found.position(&decided), start, decided, seal, output_end, incarnation }
+        let notes = Notes::inherited(&found.evidence.in_kafka.metadata, &found.evidence.now);
+        ReadyStart { position: found.position(&decided), start, decided, notes, incarnation }
     }
 
     /// Whether this start has not been cancelled.
@@ -262,7 +259,7 @@ impl Core {
         let claim = OwnedPartition::new(terms, credit, settings, Arc::clone(&self.parts.lease));
         let mut claim = claim.starting_as(&decided);
         if claim.has_state() {
-            claim.positions.progress(|progress| progress.continue_seals(ready.seal));
+            claim.positions.progress(|progress| progress.continue_seals(ready.notes.seal));
         }
         // If the position is of a later topic than the last group read has found, the next read supplies the
         // id.
@@ -272,7 +269,11 @@ impl Core {
             claim.fetch_by_topic_id(id);
         }
         self.recall_recreation(&mut claim, &decided);
-        claim.start.note_output_before(ready.output_end.or(position.offset).unwrap_or(0));
+        claim.start.note_output_before(ready.notes.output_end.or(position.offset).unwrap_or(0));
+        if decided.origin == Origin::Stored {
+            claim.problems.inherit_sighting(ready.notes.sighting);
+            claim.start.letters.inherit(ready.notes.letters.clone());
+        }
         if self.parts.listener.is_some() {
             claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for its start offset"));
         }

@@ -254,6 +254,8 @@ impl Actor for OffsetCommitter {
             }
         }
 
+        ctx.spawn(fut::wrap_future(Arc::clone(&self.rewriter).keep_storing_notes()));
+
         if let Some(interval) = self.setup.interval {
             ctx.run_interval(interval, Self::commit_periodically);
         }

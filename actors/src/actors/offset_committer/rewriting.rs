@@ -1,4 +1,5 @@
-//! Commits that repeat stored offsets: to renew the lease in a broker group, and to tag a bridge's offsets.
+//! Commits that repeat stored offsets: to renew the lease in a broker group, to tag a bridge's offsets, and
+//! to store the new notes of a stamp.
 //!
 //! A broker answers heartbeats from memory, even after it has ceased to be the group coordinator. Only an
 //! accepted commit proves the membership, so the lease needs one before the first delivery and regularly
@@ -27,7 +28,7 @@ use crate::data::registry::{OwnedPartition, TopicRegistry};
 #[cfg(feature = "chaos")]
 pub(crate) static PLAIN_PROOFS: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
 
-/// The state of the two background tasks: one proves the membership, and the other tags offsets.
+/// The state of the background tasks, which prove the membership, tag offsets and store notes.
 pub(super) struct Rewriter {
     queue: Arc<CommitQueue>,
     registry: Arc<TopicRegistry>,
@@ -46,7 +47,7 @@ impl Rewriter {
         Self { queue, registry, transactions, to_prove: Notify::new(), to_tag: Notify::new() }
     }
 
-    /// Makes both tasks look at the claims now.
+    /// Makes the tasks that prove and tag look at the claims now.
     pub(super) fn wake(&self) {
         self.to_prove.notify_one();
         self.to_tag.notify_one();
@@ -143,6 +144,17 @@ impl Rewriter {
             claims.truncate(1);
         }
         claims
+    }
+
+    /// Commits the stamp of each claim that announces new notes.
+    pub(super) async fn keep_storing_notes(self: Arc<Self>) {
+        loop {
+            self.registry.new_notes.notified().await;
+
+            // A failure is already in the log and the status, and later commits have the notes too.
+            let claims = || self.registry.matching(|claim| claim.start.new_notes.take());
+            let _ = self.queue.rewrite(claims, "a stamp has changed").await;
+        }
     }
 
     /// Tags the offsets of new claims, and updates Kafka after commits that only ZooKeeper has accepted.

@@ -50,8 +50,8 @@ pub(crate) use partition::state::{AwaitedSource, CommittedTimers, FailingTimer, 
 pub(crate) use partition::state::{LONGEST_STANDSTILL, StateReport, describe_lost_changelog};
 pub(crate) use partition::{
     ActorStep, Binding, BlockingInput, CallId, ClaimStart, DecoderWait, Delayed, DeliveryGate, DueWait,
-    GiveUpCounts, GiveUpLimit, HaltCause, LetterNote, Outbox, OutputReport, ReadEpoch, Rejection, Retried,
-    TakenOutput, Unanswered,
+    GiveUpCounts, GiveUpLimit, HaltCause, LetterInput, LetterNote, Outbox, OutputReport, ReadEpoch,
+    Rejection, Retried, TakenOutput, Unanswered,
 };
 pub(crate) use partition::{Gate, NO_EPOCH, NO_VERSION, Round};
 pub use partition::{Halt, HaltReason, Joint, NO_OFFSET, OwnedPartition};
@@ -91,6 +91,8 @@ pub struct TopicRegistry {
     pub(crate) partition_counts: DashMap<Arc<str>, u32>,
     /// With `troupe.exactly.once`, identifies the writer whose transactions all claims take part in.
     pub(crate) transactional_writer: OnceLock<u32>,
+    /// A claim has new notes for its stamp, which the committer must store.
+    pub(crate) new_notes: Arc<tokio::sync::Notify>,
     /// The beginning of the member's shutdown.
     pub(crate) shutdown: Signal,
     /// See [`end_commits`](Self::end_commits). The lock of `paused` guards it.
@@ -112,6 +114,7 @@ impl Default for TopicRegistry {
             forgotten_deliveries: Mutex::default(),
             partition_counts: DashMap::new(),
             transactional_writer: OnceLock::new(),
+            new_notes: Arc::default(),
             shutdown: Signal::default(),
             has_ended_commits: AtomicBool::new(false),
         }
@@ -131,6 +134,7 @@ impl TopicRegistry {
         claim.problems.skipped.get_or_init(|| Arc::clone(&self.skipped));
         claim.named_inputs.get_or_init(|| Arc::clone(&self.named));
         claim.give_up_counts.get_or_init(|| Arc::clone(&self.give_up_counts));
+        claim.start.new_notes.committer.get_or_init(|| Arc::clone(&self.new_notes));
 
         // The lock is held until the claim is inserted. A pause in between would neither be applied nor find
         // the claim.

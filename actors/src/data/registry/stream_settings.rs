@@ -20,6 +20,8 @@ pub struct StreamSettings {
     pub(crate) drain_timeout: Duration,
     /// `troupe.handler.stuck.ms`.
     pub(crate) handler_stuck: Duration,
+    /// The member commits by itself, and its commits carry stamps.
+    pub(crate) has_stamps: bool,
 
     /// The stream calls a handler. Otherwise the application pulls its records.
     pub(crate) has_handler: bool,

@@ -67,26 +67,28 @@ impl DeadLetters {
         self.writer.send(letter).await.unwrap_or(Err(not_running))
     }
 
-    /// Makes a letter the output of the record at `input`. Returns `false` if a transaction has passed that
-    /// record.
+    /// Makes a letter the output of its record, unless that has a letter already. Returns `false` if a
+    /// transaction has passed the record, so that the letter must be written alone.
     pub(crate) fn stage(
         &self,
         claim: &Arc<OwnedPartition>,
-        input: i64,
         letter: &EncodedLetter,
         note: Arc<dyn LetterNote>,
     ) -> bool {
+        let input = note.input().offset;
         let epoch = claim.evidence.epoch_before(input + 1);
         let is_awaited = claim.waits_for_letters();
 
-        // The record is given up as usual, but its first delivery has decided whether it has a letter.
+        if claim.has_earlier_letter(&*note) {
+            let (partition, why) = (&claim.topic_partition, note.reason());
+            tracing::info!(%partition, offset = input, why, "the record has a dead letter already");
+            claim.give_up(input);
+            return true;
+        }
+
+        // The application's store lacks this record, and the replay would drop its letter.
         if claim.is_replayed(input) && !claim.settings.has_partition_actors {
-            tracing::warn!(
-                partition = %claim.topic_partition,
-                offset = input,
-                why = note.reason(),
-                "a record has failed in a replay of committed records, and gets no further dead letter"
-            );
+            return false;
         }
 
         claim.positions.with(|outbox| {

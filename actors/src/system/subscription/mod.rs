@@ -178,9 +178,9 @@ impl<D: Decoder> Subscription<D> {
     /// rebalance, a shutdown nor other partitions.
     ///
     /// A record without a timestamp, as before Kafka 0.10, or dated in the future waits one delay from when
-    /// its partition's owner first saw it, and up to 5 s and a sixteenth of the delay more. A restart, a
-    /// revocation or a seek begins that wait anew, so **such a record is never delivered if the delay is
-    /// longer than the time between those events**.
+    /// its partition's owner first saw it, and up to 5 s and a sixteenth of the delay more. Automatic commits
+    /// to Kafka store that time, so that it comes within two delays despite restarts. With other commits,
+    /// each owner begins the wait anew, unless the next record with a usable timestamp is due.
     ///
     /// The topic needs a `retention.ms` well above the delay, and no compaction. Otherwise records can be
     /// deleted while they wait, and the member logs an error.

@@ -109,7 +109,12 @@ impl MemoryBrokers {
     /// Appends a record in a batch of its own. Returns its offset, or `None` if the partition does not exist.
     #[doc(hidden)]
     pub fn append_record(&self, partition: &TopicPartition, record: &NewRecord<'_>) -> Option<i64> {
-        let records = std::slice::from_ref(record);
+        self.append_records(partition, std::slice::from_ref(record))
+    }
+
+    /// Appends the records as one batch. Returns the offset of the last.
+    #[doc(hidden)]
+    pub fn append_records(&self, partition: &TopicPartition, records: &[NewRecord<'_>]) -> Option<i64> {
         let end = self.with(partition, |stored| stored.log.append_all(records, stored.epoch));
         self.shared().changed.notify_waiters();
         end.map(|end| end - 1)

@@ -4,11 +4,15 @@
 //! does. An offset without a [`Stamp`] or a leader epoch, as other clients and earlier releases store it, is
 //! used as it is.
 
+mod letter_runs;
+mod notes;
 mod stamp;
 
 use std::sync::Arc;
 
 use super::bridge::{self, KafkaOffset};
+pub use letter_runs::LetterRuns;
+pub use notes::{Notes, Sighting};
 pub use stamp::{Stamp, TopicIdentity};
 
 /// The stores that a member commits to.

@@ -1,13 +1,10 @@
 //! The evidence that is stored with an offset. Members of all later versions must agree on its text.
 
 use std::fmt;
-use std::str::FromStr;
 
 use crate::kafka::metadata::TopicId;
 
-const PREFIX: &str = "troupe:";
-const SEAL_FIELD: &str = "state=";
-const OUTPUT_END_FIELD: &str = "emitted=";
+pub(super) const PREFIX: &str = "troupe:";
 
 /// Distinguishes a topic from a recreated one of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,28 +63,6 @@ impl Stamp {
         Some(Self { partitions: partitions?, ..stamp })
     }
 
-    /// The text of the stamp for a claim with durable state, whose commit includes the seal with this number.
-    /// It ends with `,state=<seal>`, unless the number is 0.
-    pub fn with_seal(&self, seal: u64) -> String {
-        if seal == 0 { self.to_string() } else { format!("{self},{SEAL_FIELD}{seal}") }
-    }
-
-    /// The number of the seal in an offset's metadata, or 0.
-    pub fn seal_in(text: &str) -> u64 {
-        field_in(text, SEAL_FIELD).unwrap_or(0)
-    }
-
-    /// The text of the stamp for an offset before which the inputs from `output_end` on have had no output.
-    /// It ends with `,emitted=<output_end>`.
-    pub fn with_output_end(&self, output_end: i64) -> String {
-        format!("{self},{OUTPUT_END_FIELD}{output_end}")
-    }
-
-    /// The end of the output in an offset's metadata, if it has one.
-    pub fn output_end_in(text: &str) -> Option<i64> {
-        field_in(text, OUTPUT_END_FIELD)
-    }
-
     /// Whether the stamp was written in another cluster than that of `now`, and so proves nothing here.
     pub(super) fn is_foreign(&self, now: &Self) -> bool {
         self.cluster.zip(now.cluster).is_some_and(|(then, now)| then != now)
@@ -103,10 +78,6 @@ impl Stamp {
             _ => None,
         }
     }
-}
-
-fn field_in<T: FromStr>(text: &str, name: &str) -> Option<T> {
-    text.strip_prefix(PREFIX)?.split(',').find_map(|field| field.strip_prefix(name)?.parse().ok())
 }
 
 impl fmt::Display for Stamp {

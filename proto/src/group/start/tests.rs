@@ -104,3 +104,44 @@ fn the_text_of_a_stamp_does_not_change() {
         assert_eq!(Stamp::parse(text), None, "{text}");
     }
 }
+
+#[test]
+fn the_text_of_the_notes_does_not_change() {
+    let mut notes = Notes { seal: 2, output_end: Some(5), ..Notes::default() };
+    notes.sighting = Some(Sighting { end: 9, at: 1_700 });
+    for (offset, epoch) in [(7, Some(2)), (3, None), (4, None), (8, Some(3))] {
+        notes.letters.insert(offset, epoch);
+    }
+
+    let text = ",state=2,emitted=5,seen=9@1700,letters=3-4+7-7@2+8-8@3";
+    assert_eq!(notes.to_string(), text);
+    assert!(text.len() <= notes.max_len());
+
+    let metadata = format!("{}{text}", stamp(4, 2));
+    assert_eq!((Stamp::parse(&metadata), Notes::parse(&metadata)), (Some(stamp(4, 2)), notes));
+    for other in [text, "troupe:partitions=1,state=x,emitted=,seen=9,letters=3-4+7"] {
+        assert_eq!(Notes::parse(other), Notes::default(), "{other}");
+    }
+}
+
+#[test]
+fn notes_about_the_records_of_another_log_are_not_inherited() {
+    let mirrored = Stamp { cluster: Some(1), ..stamp(4, 2) };
+
+    for (then, expected) in [(stamp(3, 2), ",seen=9@1,letters=3-4"), (stamp(4, 1), ""), (mirrored, "")] {
+        let notes = Notes::inherited(&format!("{then},seen=9@1,letters=3-4"), &stamp(4, 2));
+        assert_eq!(notes.to_string(), expected);
+    }
+}
+
+#[test]
+fn the_list_of_letters_keeps_the_last_runs_and_tells_epochs_apart() {
+    let mut letters = LetterRuns::default();
+    (0..40).step_by(2).chain([39]).for_each(|offset| letters.insert(offset, Some(1)));
+
+    assert_eq!([6, 8, 9, 39].map(|offset| letters.contains(offset, Some(1))), [false, true, false, true]);
+    assert!(!letters.contains(38, Some(2)));
+
+    letters.forget_from(39);
+    assert_eq!([38, 39].map(|offset| letters.contains(offset, Some(1))), [true, false]);
+}

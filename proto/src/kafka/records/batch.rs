@@ -66,6 +66,8 @@ pub struct RecordBatch {
     pub record_count: u32,
     /// The uncompressed bytes of the records, into which [`super::RawRecord`] points.
     pub payload: Bytes,
+    /// By how many milliseconds the highest timestamp is later than the first record's; 0 below magic 2.
+    pub(super) time_span: i64,
     /// The requested offset, below which records are skipped.
     pub(super) from: i64,
     pub(super) form: Form,
@@ -143,6 +145,7 @@ pub(super) fn decode(
         producer_id: int64(bytes, batch_at::PRODUCER_ID).ok_or_else(truncated)?,
         record_count,
         payload,
+        time_span: if is_log_append { 0 } else { max_timestamp.saturating_sub(base_timestamp) },
         from,
         form: Form::Batch { base_timestamp, log_append_time: is_log_append.then_some(max_timestamp) },
     })

@@ -237,6 +237,7 @@ fn bare_batch(magic: i8, payload: Bytes, from: i64, form: Form) -> RecordBatch {
         producer_id: -1,
         record_count: 0,
         payload,
+        time_span: 0,
         from,
         form,
     }

@@ -42,8 +42,9 @@ impl RecordTimes {
 
         while let Ok(Scanned::Entry(entry)) = scan_entry(records) {
             if entry.next_offset > from {
-                let time = header_timestamp(records, entry.magic).unwrap_or(NO_TIMESTAMP);
-                self.mark(entry.next_offset, time, now);
+                let has_passed_first = entry.base_offset < from;
+                let time_of = if has_passed_first { highest_timestamp } else { header_timestamp };
+                self.mark(entry.next_offset, time_of(records, entry.magic).unwrap_or(NO_TIMESTAMP), now);
             }
             records = &records[entry.size..];
         }
@@ -125,7 +126,7 @@ impl RecordTimes {
 }
 
 /// Whether two timestamps may share a mark, at `coarseness` times the usual resolution.
-fn are_close(earlier: i64, time: i64, now: i64, coarseness: u64) -> bool {
+pub(super) fn are_close(earlier: i64, time: i64, now: i64, coarseness: u64) -> bool {
     let age = now.saturating_sub(time).max(0).unsigned_abs();
     let resolution = RESOLUTION_MS.max(age / AGE_PER_RESOLUTION).saturating_mul(coarseness);
     (earlier < 0) == (time < 0) && earlier.abs_diff(time) <= resolution
@@ -148,45 +149,46 @@ fn header_timestamp(entry: &[u8], magic: i8) -> Option<i64> {
     }
 }
 
-/// A batch that [`first_later`] has found.
+/// The highest timestamp of an entry's records. The broker gives that to a compressed message of Kafka 0.10.
+fn highest_timestamp(entry: &[u8], magic: i8) -> Option<i64> {
+    if magic == 2 { int64(entry, batch_at::MAX_TIMESTAMP) } else { header_timestamp(entry, magic) }
+}
+
+/// The place and the time of a batch, from its header.
 #[derive(Clone, Copy, Debug)]
-pub struct LaterBatch {
+pub struct DatedBatch {
     /// The bytes before the batch.
     pub position: usize,
     /// An offset after those of the earlier batches, and not after the first of this one.
     pub base_offset: i64,
-    /// The highest timestamp in the batch, or `i64::MAX` if that is unknown.
+    /// The offset after the batch.
+    pub next_offset: i64,
+    /// The highest timestamp in the batch, or `i64::MAX` if it has none.
     pub timestamp: i64,
 }
 
-/// Finds the first batch that ends after the offset `from` and may have been written after `time`. That
-/// includes each batch or message without a timestamp.
-pub fn first_later(records: &[u8], from: i64, time: i64) -> Option<LaterBatch> {
+/// The batches and messages in `records` that end after the offset `from`.
+pub fn dated_batches(records: &[u8], from: i64) -> impl Iterator<Item = DatedBatch> {
     let mut position = 0;
     let mut earlier_end = 0;
 
-    while let Ok(Scanned::Entry(entry)) = scan_entry(&records[position..]) {
-        let is_batch = entry.magic == 2;
+    let all = std::iter::from_fn(move || {
         let bytes = &records[position..];
+        let Ok(Scanned::Entry(entry)) = scan_entry(bytes) else { return None };
 
-        // The broker gives a compressed message of Kafka 0.10 the highest timestamp of its records.
-        let stated = if is_batch {
-            int64(bytes, batch_at::MAX_TIMESTAMP)
-        } else {
-            header_timestamp(bytes, entry.magic)
-        };
-        let timestamp = stated.filter(|stated| *stated >= 0).unwrap_or(i64::MAX);
-
-        if timestamp > time && entry.next_offset > from {
+        let batch = DatedBatch {
+            position,
             // A compressed message has the offset of its last record, and does not show that of its first.
-            let base_offset = if is_batch { entry.base_offset } else { earlier_end };
-            return Some(LaterBatch { position, base_offset, timestamp });
-        }
+            base_offset: if entry.magic == 2 { entry.base_offset } else { earlier_end },
+            next_offset: entry.next_offset,
+            timestamp: highest_timestamp(bytes, entry.magic).filter(|time| *time >= 0).unwrap_or(i64::MAX),
+        };
 
         position += entry.size;
         earlier_end = entry.next_offset;
-    }
-    None
+        Some(batch)
+    });
+    all.filter(move |batch| batch.next_offset > from)
 }
 
 #[cfg(test)]
@@ -230,6 +232,18 @@ mod tests {
     }
 
     #[test]
+    fn a_batch_that_is_fetched_from_its_middle_is_as_young_as_its_youngest_record() {
+        let mut writer = RecordBatchWriter::new(0);
+        for timestamp in [0, 3 * HOUR] {
+            writer.push(&NewRecord { timestamp, ..NewRecord::default() });
+        }
+
+        let mut times = RecordTimes::default();
+        times.fetched(&writer.finish().unwrap(), 1, 2, 1, 4 * HOUR);
+        assert_eq!(times.age(1, 2, 4 * HOUR), Some(HOUR as u64));
+    }
+
+    #[test]
     fn messages_have_an_age_from_magic_1() {
         for (magic, age) in [(0, None), (1, Some(7))] {
             let message =
@@ -242,8 +256,9 @@ mod tests {
 
     #[test]
     fn a_batch_or_a_message_without_a_timestamp_may_be_later_than_any_time() {
-        let later =
-            |records: &[u8], from| first_later(records, from, 9).map(|it| (it.base_offset, it.timestamp));
+        let later = |records: &[u8], from| {
+            dated_batches(records, from).find(|it| it.timestamp > 9).map(|it| (it.base_offset, it.timestamp))
+        };
 
         assert_eq!(later(&batches(0, [9, 10]), 0), Some((1, 10)));
         assert_eq!(later(&batches(0, [9, -1]), 0), Some((1, i64::MAX)));

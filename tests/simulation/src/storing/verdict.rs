@@ -48,6 +48,9 @@ pub fn check_nothing_is_wrong(scene: &Scene) -> Result<(), String> {
         if emitted > 1 && plan.has(Feature::Transactions) {
             return Err(format!("committed twice: {input} is in {emitted} output records"));
         }
+        if letters > 1 && plan.has(Feature::Transactions) {
+            return Err(format!("given up twice: {input} has {letters} dead letters"));
+        }
     }
 
     Ok(())

@@ -12,7 +12,7 @@ use tokio::select;
 use tokio::time::{Instant, sleep_until};
 
 use super::AcceptedCommit;
-use super::jobs::{Commit, CommitJob, FailedAttempt, Retry};
+use super::jobs::{Commit, CommitJob, FailedAttempt, MetadataRoom, Retry};
 use super::requests::{self, Outcomes};
 use super::task::{MIN_CONNECT_TIMEOUT, Task, identity_changed, no_answer_in};
 use crate::actors::group_session::CommitAnswered;
@@ -56,13 +56,9 @@ impl Task {
                 Err(failure) => Err(failure),
             };
 
-            if self.sends_stamps && answered.as_ref().is_ok_and(Outcomes::has_too_much_metadata) {
-                tracing::warn!(
-                    "the broker's offset.metadata.max.bytes leaves no room for the stamp of an offset; \
-                     commits go without it, so the next owner cannot detect an added partition or a \
-                     recreated topic"
-                );
-                self.sends_stamps = false;
+            let has_stamps = self.metadata_room != MetadataRoom::NoStamp;
+            if has_stamps && answered.as_ref().is_ok_and(Outcomes::has_too_much_metadata) {
+                self.shorten_metadata(&jobs);
                 for job in jobs {
                     self.commits.push(job);
                 }
@@ -71,6 +67,27 @@ impl Task {
 
             connection_failure = answered.as_ref().err().cloned();
             self.settle_commits(jobs, answered, is_sent);
+        }
+    }
+
+    /// Leaves out of later commits what is least needed, because the broker has refused these as too large.
+    fn shorten_metadata(&mut self, jobs: &[CommitJob]) {
+        let has_long_stamp = |job: &CommitJob| {
+            job.detail.notes(self.metadata_room) != job.detail.notes(MetadataRoom::ShortStamp)
+        };
+
+        if jobs.iter().any(has_long_stamp) {
+            tracing::warn!(
+                "the broker's offset.metadata.max.bytes is too low, so a restart can repeat dead letters and \
+                 delays; raise it to 1024"
+            );
+            self.metadata_room = MetadataRoom::ShortStamp;
+        } else {
+            tracing::warn!(
+                "the broker's offset.metadata.max.bytes leaves no room for the stamp of an offset; commits \
+                 go without it, so the next owner cannot detect an added partition or a recreated topic"
+            );
+            self.metadata_room = MetadataRoom::NoStamp;
         }
     }
 
@@ -114,7 +131,7 @@ impl Task {
         for job in jobs {
             job.detail.note_sending();
         }
-        let request = requests::commit(Arc::clone(&self.settings.group), jobs, role, self.sends_stamps);
+        let request = requests::commit(Arc::clone(&self.settings.group), jobs, role, self.metadata_room);
 
         let (Some(identity), Some(member)) = (role.identity(), self.member.clone()) else {
             let response = self.ask_while_allowed(&request, jobs, self.settings.timeout()).await?;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::start::{InKafka, Stamp};
+use kafka_troupe_proto::group::start::{InKafka, Notes, Stamp};
 use kafka_troupe_proto::kafka::transactions::TxnProducer;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -45,6 +45,16 @@ impl InTransaction {
     }
 }
 
+/// What the metadata of a commit may hold.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MetadataRoom {
+    AllNotes,
+    /// The broker has refused a stamp with a sighting or a list of letters as too large.
+    ShortStamp,
+    /// It has refused one without, or the member is a bridge.
+    NoStamp,
+}
+
 /// An offset to store.
 #[derive(Clone)]
 pub(in crate::actors::offset_committer) struct Commit {
@@ -61,7 +71,7 @@ pub(in crate::actors::offset_committer) struct Commit {
     /// Identifies the topic in the metadata of the commit. Set before each attempt.
     pub(super) stamp: Option<Stamp>,
     /// With durable state, the last seal that the commit includes. Set before each attempt.
-    pub(super) seal: u64,
+    seal: u64,
 }
 
 impl Commit {
@@ -99,6 +109,26 @@ impl Commit {
             (None, Purpose::Seek) => None,
             (None, _) => self.claim.evidence.epoch_before(self.offset),
         }
+    }
+
+    /// What follows the stamp, in this much room.
+    pub(super) fn notes(&self, room: MetadataRoom) -> Notes {
+        let Self { claim, offset, seal, .. } = self;
+        let output_end = claim.output_end().filter(|end| end < offset);
+        let notes = Notes { seal: *seal, output_end, ..Notes::default() };
+
+        let leaves_log = matches!(self.purpose, Purpose::Reset { .. } | Purpose::Recreation)
+            || claim.commits.incarnation.is_outdated();
+        if leaves_log || room != MetadataRoom::AllNotes {
+            return notes;
+        }
+
+        let sighting = claim.problems.sighting().filter(|sighting| sighting.end > *offset);
+        let letters = match self.purpose {
+            Purpose::Commit => claim.letters_with_cut(*offset),
+            _ => claim.start.letters.all(),
+        };
+        Notes { sighting, letters, ..notes }
     }
 
     /// Records that an ordinary commit may be stored from now on, so that later commits do not write less.

@@ -12,7 +12,7 @@ use kafka_troupe_proto::kafka::offset_commit::{
 };
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 
-use super::jobs::{CommitJob, FailedAttempt, OffsetJob, ReadJob, Retry};
+use super::jobs::{CommitJob, FailedAttempt, MetadataRoom, OffsetJob, ReadJob, Retry};
 use crate::actors::offset_committer::member::Role;
 use crate::clients::brokers::{Acl, hint};
 
@@ -21,8 +21,6 @@ use crate::clients::brokers::{Acl, hint};
 const MAX_COMMIT_BYTES: usize = 256 << 10;
 /// An upper bound for an offset's record in any format, without the names of its group and topic.
 const RECORD_BYTES: usize = 100 + Stamp::MAX_LEN;
-/// The most that the number of a seal, or the end of the output, adds to a stamp.
-const FIELD_BYTES: usize = 28;
 /// The generation in the commit of a client that is not a member of the broker group.
 const NO_GENERATION: i32 = -1;
 
@@ -128,9 +126,10 @@ pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
     let mut request_bytes = 0;
 
     for job in jobs {
-        let claim = &job.detail.claim;
-        let field_bytes = if claim.has_state() || claim.output_end().is_some() { FIELD_BYTES } else { 0 };
-        let job_bytes = RECORD_BYTES + field_bytes + group.len() + job.partition.topic.len();
+        let job_bytes = RECORD_BYTES
+            + job.detail.notes(MetadataRoom::AllNotes).max_len()
+            + group.len()
+            + job.partition.topic.len();
 
         if let Some(request) = requests.last_mut()
             && request_bytes + job_bytes <= MAX_COMMIT_BYTES
@@ -147,12 +146,12 @@ pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
     requests
 }
 
-/// Builds an OffsetCommit request. With `sends_stamps`, the metadata of its offsets may hold their stamps.
+/// Builds an OffsetCommit request. The metadata of its offsets holds what there is `room` for.
 pub(super) fn commit(
     group: Arc<str>,
     jobs: &[CommitJob],
     role: &Role,
-    sends_stamps: bool,
+    room: MetadataRoom,
 ) -> MemberCommitRequest {
     // The tag marks a commit as a bridge's. Earlier releases recognise it only if it is all of the metadata.
     let unstamped = Arc::from(if matches!(role, Role::Bridge(_)) { TAG } else { "" });
@@ -162,10 +161,9 @@ pub(super) fn commit(
         let OffsetJob { partition: TopicPartition { topic, partition }, detail, .. } = &**job;
         let metadata = match (&detail.unchanged, detail.stamp) {
             (Some(stored), _) => Arc::clone(&stored.metadata),
-            (None, Some(stamp)) if sends_stamps => match detail.claim.output_end() {
-                Some(output_end) if output_end < detail.offset => stamp.with_output_end(output_end).into(),
-                _ => stamp.with_seal(detail.seal).into(),
-            },
+            (None, Some(stamp)) if room != MetadataRoom::NoStamp => {
+                format!("{stamp}{}", detail.notes(room)).into()
+            }
             (None, _) => Arc::clone(&unstamped),
         };
         let entry = CommitPartition { partition: *partition, offset: detail.offset, metadata };

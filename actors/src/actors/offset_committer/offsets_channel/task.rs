@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::group_coordinator::GroupCoordinator;
-use super::jobs::{Commit, FailedAttempt, Queue, Retry, RetryPolicy};
+use super::jobs::{Commit, FailedAttempt, MetadataRoom, Queue, Retry, RetryPolicy};
 use super::{AcceptedCommit, ChannelSettings, Command, OffsetsChannel, requests};
 use crate::actors::offset_committer::member::GroupMember;
 use crate::actors::offset_committer::sink::WriteOutcome;
@@ -49,9 +49,7 @@ pub(super) struct Task {
     pub(super) last_accepted: Arc<Mutex<Option<AcceptedCommit>>>,
     /// Whether a read has shown that the offsets need no refresh. The handles share this.
     keeps_offsets: Arc<AtomicBool>,
-    /// Whether commits carry a stamp: not those of a bridge, and none after the broker has refused one as too
-    /// large.
-    pub(super) sends_stamps: bool,
+    pub(super) metadata_room: MetadataRoom,
     pub(super) coordinator: GroupCoordinator,
     reads: Queue<(), InKafka>,
     pub(super) commits: Queue<Commit, WriteOutcome>,
@@ -74,7 +72,10 @@ impl Task {
             coordinator: GroupCoordinator::new(&settings, cluster, Arc::clone(&handle.coordinator)),
             last_accepted: Arc::clone(&handle.last_accepted),
             keeps_offsets: Arc::clone(&handle.keeps_offsets),
-            sends_stamps: member.as_ref().is_none_or(|member| !member.bridge),
+            metadata_room: match &member {
+                Some(member) if member.bridge => MetadataRoom::NoStamp,
+                _ => MetadataRoom::AllNotes,
+            },
             identities: member.as_ref().map(|member| member.membership.watch()),
             member,
             settings,

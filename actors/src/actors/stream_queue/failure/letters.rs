@@ -17,7 +17,7 @@ use crate::base::mailbox::{Address, WeakAddress};
 use crate::base::tasks;
 use crate::data::decisions::{Judged, Verdict, report_verdict};
 use crate::data::record::Record;
-use crate::data::registry::{LetterNote, OwnedPartition};
+use crate::data::registry::{LetterInput, LetterNote, OwnedPartition};
 use crate::services::dead_letters::{
     DeadLetterError, DeadLetters, EncodedLetter, LetterAddress, MAX_REASON_BYTES, Route,
 };
@@ -66,7 +66,7 @@ impl Destination {
 
         let note = Note {
             address: encoded.address.clone(),
-            offset: record.offset(),
+            input: failure.partition.letter_input(record.offset()),
             why,
             attempts,
             since: clock::now(),
@@ -110,13 +110,17 @@ impl Letter {
     /// Adds the letter to the claim's output. Returns `false` if a transaction has already committed a later
     /// offset.
     pub(crate) fn stage(&self, claim: &Arc<OwnedPartition>) -> bool {
-        self.letters.stage(claim, self.note.offset, &self.encoded, Arc::clone(&self.note) as _)
+        self.letters.stage(claim, &self.encoded, Arc::clone(&self.note) as _)
     }
 
-    /// Writes the letter outside the claim's output and its transactions.
+    /// Writes the letter outside the claim's output and its transactions, unless its record has one already.
     pub(crate) async fn write(&self, claim: &Arc<OwnedPartition>) -> Result<(), DeadLetterError> {
+        if claim.has_earlier_letter(&*self.note) {
+            return Ok(());
+        }
         self.letters.write_encoded(self.encoded.clone()).await?;
 
+        claim.note_letter_written_alone(&*self.note);
         self.note.count(claim);
         self.note.log(claim);
         Ok(())
@@ -129,19 +133,23 @@ impl Letter {
         let wait = Wait::begin(&claim, queue);
         let mut gate_guard = GateGuard::new(Arc::clone(&claim), claim.gate.round());
         gate_guard.open();
-        claim.give_up(self.note.offset);
+
+        let offset = self.note.input.offset;
+        claim.give_up(offset);
+        claim.positions.with(|outbox| outbox.letter_waits.begin_alone(offset));
 
         tasks::spawn_local(async move {
             while let Err(error) = self.write(&claim).await {
                 if claim.gate.has_ended() {
                     return tracing::error!(
                         %error,
-                        "a letter is lost, because its handler had committed the record"
+                        "a letter is lost, because its record was committed before it failed"
                     );
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
 
+            claim.positions.report(|outbox| outbox.letter_waits.end_alone(offset));
             drop(wait);
             drop(gate_guard);
         });
@@ -151,7 +159,7 @@ impl Letter {
 /// The [`Failure`] that has caused a letter. It leaves out the claim, because the claim holds the note.
 struct Note {
     address: LetterAddress,
-    offset: i64,
+    input: LetterInput,
     why: String,
     attempts: u32,
     since: SystemTime,
@@ -160,6 +168,10 @@ struct Note {
 }
 
 impl LetterNote for Note {
+    fn input(&self) -> LetterInput {
+        self.input
+    }
+
     fn topic(&self) -> &Arc<str> {
         &self.address.topic
     }
@@ -203,6 +215,6 @@ impl LetterNote for Note {
 impl Note {
     fn failure(&self, claim: &Arc<OwnedPartition>) -> Failure {
         let partition = Arc::clone(claim);
-        Failure { partition, offset: self.offset, why: self.why.clone(), attempts: self.attempts }
+        Failure { partition, offset: self.input.offset, why: self.why.clone(), attempts: self.attempts }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use actix::WeakRecipient;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::kafka::records::first_later;
+use kafka_troupe_proto::kafka::records::dated_batches;
 use kafka_troupe_proto::letters::group_other_than;
 use tokio::time::sleep;
 
@@ -66,8 +66,7 @@ impl StreamQueue {
             return Some(chunk);
         };
 
-        let any_time = i64::MIN;
-        let batch = first_later(&chunk.records, foreign.first, any_time);
+        let batch = dated_batches(&chunk.records, foreign.first).next();
         if let Some(batch) = batch.filter(|batch| batch.base_offset > chunk.fetch_offset) {
             let rest = chunk.split_off(batch.position, batch.base_offset);
             self.queues.put_back(rest);

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe_proto::kafka::records::first_later;
+use kafka_troupe_proto::group::start::Sighting;
+use kafka_troupe_proto::kafka::records::dated_batches;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::due_times::{DueTimes, NotDue};
 use crate::actors::stream_queue::failure::not_ready::{AwaitDecoder, until_ready};
 use crate::actors::stream_queue::turns::output_room::room_for_output;
 use crate::actors::stream_queue::turns::turn::Wait;
@@ -58,25 +60,49 @@ impl StreamQueue {
     ) -> Option<FetchedChunk> {
         let claim = Arc::clone(&chunk.partition);
         let now = Instant::now();
+        let now_ms = clock::millis(clock::now());
+        let log_end = claim.log.readable_end().max(chunk.next_offset);
 
         let mut delayed = claim.problems.delayed();
-        delayed.note_end(claim.log.readable_end().max(chunk.next_offset), delay, now);
+        delayed.note_end(log_end, delay, now);
 
+        // Neither a log that has been truncated since nor a clock that was ahead proves anything.
+        delayed.sighting.take_if(|seen| seen.end > log_end || seen.at > now_ms);
+
+        let times = DueTimes {
+            latest_due: now_ms - delay.as_millis() as i64,
+            latest_usable: now_ms + Delayed::step(delay).as_millis() as i64,
+            sighting: delayed.sighting,
+            has_stamps: claim.settings.has_stamps,
+        };
         let from = delayed.due_until().max(chunk.fetch_offset);
-        let latest_due_timestamp = clock::millis(clock::now()) - delay.as_millis() as i64;
-        let Some(not_due) = first_later(&chunk.records, from, latest_due_timestamp) else {
+        let Some(NotDue { batch, time, needs_sighting }) =
+            times.first_not_due(dated_batches(&chunk.records, from))
+        else {
             return Some(chunk);
         };
 
-        if not_due.base_offset > chunk.fetch_offset {
-            let rest = chunk.split_off(not_due.position, not_due.base_offset);
+        if batch.base_offset > chunk.fetch_offset {
+            let rest = chunk.split_off(batch.position, batch.base_offset);
             self.queues.put_back(rest);
             return Some(chunk);
         }
 
-        let wait_by_timestamp = Duration::from_millis(not_due.timestamp.abs_diff(latest_due_timestamp));
-        let longest_wait = delayed.latest_due_time(from).map_or(delay, |time| time - now);
-        let until = now + wait_by_timestamp.min(longest_wait);
+        let known_end = delayed.first_end_after(from);
+        let longest_wait = known_end.map_or(delay, |end| end.due_at - now);
+        let until = now + Duration::from_millis(time.abs_diff(times.latest_due)).min(longest_wait);
+
+        if needs_sighting && let Some(end) = known_end {
+            let at = times.latest_due + longest_wait.as_millis() as i64;
+            delayed.sighting = Some(Sighting { end: end.offset, at });
+
+            let is_far_ahead = time > now_ms + delay.as_millis() as i64;
+            if times.has_stamps {
+                claim.start.new_notes.announce();
+            } else if is_far_ahead {
+                warn_of_unstored_sighting(&claim, chunk.fetch_offset);
+            }
+        }
 
         delayed.wait = Some(DueWait { offset: chunk.fetch_offset, until });
         drop(delayed);
@@ -106,6 +132,15 @@ impl StreamQueue {
             drop(wait);
         });
     }
+}
+
+fn warn_of_unstored_sighting(claim: &OwnedPartition, offset: i64) {
+    tracing::warn!(
+        partition = %claim.topic_partition,
+        offset,
+        "a delayed record has no usable timestamp, and a restart begins its wait again; correct its \
+         producer, or commit automatically to Kafka"
+    );
 }
 
 /// Sleeps, and meanwhile notes how the log grows beyond `fetched`. Otherwise a record without a timestamp

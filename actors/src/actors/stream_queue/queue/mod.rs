@@ -2,6 +2,7 @@
 //! handler is recreated.
 
 mod actor_replacement;
+mod due_times;
 pub(super) mod foreign_retries;
 mod holding_back;
 pub(super) mod partition_actors;

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use kafka_troupe_proto::group::start::Sighting;
 use tokio::time::Instant;
 
 /// Into how many steps a delay is divided. A record that is judged by the ends of its log can be one step
@@ -16,6 +17,8 @@ const STEPS: u32 = 32;
 #[derive(Default)]
 pub(crate) struct Delayed {
     pub(crate) wait: Option<DueWait>,
+    /// Since when the records exist that wait without a usable timestamp. Commits pass it on.
+    pub(crate) sighting: Option<Sighting>,
     /// The records before this offset are due.
     due_until: i64,
     /// The later ends, in ascending order. At most two of them fall into one step.
@@ -31,9 +34,9 @@ pub(crate) struct DueWait {
 
 /// An offset, and the time at which all records before it are due.
 #[derive(Clone, Copy)]
-struct KnownEnd {
-    offset: i64,
-    due_at: Instant,
+pub(crate) struct KnownEnd {
+    pub(crate) offset: i64,
+    pub(crate) due_at: Instant,
 }
 
 impl Delayed {
@@ -69,9 +72,10 @@ impl Delayed {
         self.due_until
     }
 
-    /// When the record at `offset` is due at the latest. `None` if it is beyond the noted ends.
-    pub(crate) fn latest_due_time(&self, offset: i64) -> Option<Instant> {
-        self.ends.iter().find(|end| end.offset > offset).map(|end| end.due_at)
+    /// The end that says when the record at `offset` is due at the latest. `None` if it is beyond the noted
+    /// ends.
+    pub(crate) fn first_end_after(&self, offset: i64) -> Option<KnownEnd> {
+        self.ends.iter().copied().find(|end| end.offset > offset)
     }
 }
 
@@ -93,7 +97,7 @@ mod tests {
 
             assert!(delayed.ends.len() <= 2 * STEPS as usize + 2);
             assert!(((offset - 660).max(0)..=(offset - 639).max(0)).contains(&delayed.due_until()));
-            assert_eq!(delayed.latest_due_time(offset), Some(at(offset) + DELAY));
+            assert_eq!(delayed.first_end_after(offset).unwrap().due_at, at(offset) + DELAY);
         }
     }
 
@@ -106,6 +110,7 @@ mod tests {
         delayed.note_end(40, DELAY, start + DELAY / 2);
         delayed.note_end(100, DELAY, start + DELAY);
 
-        assert_eq!((delayed.due_until(), delayed.latest_due_time(40)), (40, Some(start + DELAY * 2)));
+        assert_eq!(delayed.due_until(), 40);
+        assert_eq!(delayed.first_end_after(40).unwrap().due_at, start + DELAY * 2);
     }
 }

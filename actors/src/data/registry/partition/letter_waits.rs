@@ -13,11 +13,26 @@ pub(crate) struct LetterWaits {
     of_partition: BTreeSet<i64>,
     /// These keep their place among the records in flight, so only the later records of their key wait.
     of_key: BTreeSet<i64>,
+    /// All later records wait for these too. They are written outside the transactions, and need no commit.
+    written_alone: BTreeSet<i64>,
 }
 
 impl LetterWaits {
     pub(super) fn begin(&mut self, input: i64) {
         self.of_partition.insert(input);
+    }
+
+    pub(crate) fn begin_alone(&mut self, input: i64) {
+        self.written_alone.insert(input);
+    }
+
+    pub(crate) fn end_alone(&mut self, input: i64) {
+        self.written_alone.remove(&input);
+    }
+
+    #[inline]
+    pub(super) fn has_letter_written_alone(&self) -> bool {
+        !self.written_alone.is_empty()
     }
 
     /// Lets other records pass the letter, because a driver holds back those of its key. Returns `false` if
@@ -56,12 +71,11 @@ impl LetterWaits {
     /// The first input that all later records wait for.
     #[inline]
     pub(super) fn barrier(&self) -> Option<i64> {
-        self.of_partition.first().copied()
+        self.of_partition.first().into_iter().chain(self.written_alone.first()).min().copied()
     }
 
-    /// The first input that any record may wait for.
+    /// The first input with a letter in the claim's output that any record may wait for.
     pub(super) fn first(&self) -> Option<i64> {
-        let first_of_key = self.of_key.first().copied();
-        self.barrier().into_iter().chain(first_of_key).min()
+        self.of_partition.first().into_iter().chain(self.of_key.first()).min().copied()
     }
 }

@@ -77,6 +77,14 @@ impl LogEnd {
     }
 }
 
+/// The timestamp of a record that has waited for exactly `delay`.
+///
+/// The precision of a time lag follows a record's lateness. By its age, a record that is punctual after a day
+/// could seem 29 minutes late.
+pub(super) fn punctual_timestamp(delay: Duration) -> i64 {
+    clock::millis(clock::now()) - delay.as_millis() as i64
+}
+
 impl LogState {
     pub(super) fn new(appeared: bool, read_epoch: ReadEpoch) -> Self {
         Self {
@@ -193,11 +201,7 @@ impl LogState {
     /// Notes the timestamps of the records that were fetched at `from`. They are meant to wait for `delay`.
     pub(crate) fn note_times(&self, records: &[u8], from: i64, acked: i64, delay: Duration) {
         let end = self.readable_end();
-
-        // The precision follows a record's lateness. By its age, a record that is punctual after a day could
-        // seem 29 minutes late.
-        let punctual = clock::millis(clock::now()) - delay.as_millis() as i64;
-        lock(&self.times).fetched(records, from, end, acked, punctual);
+        lock(&self.times).fetched(records, from, end, acked, punctual_timestamp(delay));
     }
 
     /// The age of the record at `acked`, or zero at the end of the log; `None` if that is unknown.

@@ -30,6 +30,7 @@ mod letter_waits;
 mod log_state;
 #[cfg(test)]
 mod loom_tests;
+mod new_notes;
 mod outbox;
 mod overtakers;
 mod positions;
@@ -39,6 +40,7 @@ mod send_spans;
 mod starting;
 pub(super) mod state;
 mod transacting;
+mod written_letters;
 
 /// The primitives of the gate and the positions, which `loom_tests` replaces.
 mod sync {
@@ -55,7 +57,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{InKafka, Origin, Stamp, Start};
 use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::kafka::metadata::TopicId;
-use kafka_troupe_proto::kafka::records::LeaderEpochs;
+use kafka_troupe_proto::kafka::records::{LeaderEpochs, OwnTimes, RecordBatch};
 use kafka_troupe_proto::progress::Progress;
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use tokio::time::Instant;
@@ -81,6 +83,7 @@ pub(crate) use positions::Positions;
 pub(crate) use problems::UnwrittenLetter;
 pub(crate) use problems::{DecoderWait, Problems, Retried, SkippedByReset};
 pub(crate) use starting::ClaimStart;
+pub(crate) use written_letters::LetterInput;
 
 use super::{Claim, Credit, QueueLoad, StreamSettings};
 use crate::base::clock;
@@ -307,6 +310,14 @@ impl OwnedPartition {
 
     /// Copies the claim at the target of a seek.
     pub(crate) fn sought(&self, offset: i64) -> Self {
+        // The seek is committed through this claim.
+        self.start.letters.forget_from(offset);
+        self.problems.forget_sighting();
+
+        self.copy_at(offset)
+    }
+
+    fn copy_at(&self, offset: i64) -> Self {
         let mut sought = self.renewed();
         sought.redelivers_to = NO_OFFSET;
         sought.actor.set_sought(Some(offset));
@@ -322,7 +333,7 @@ impl OwnedPartition {
     /// Unlike the application's seek in [`sought`](Self::sought), this keeps the records that are given up,
     /// and does not overrule the start offset of the next actor.
     pub(crate) fn moved(&self, offset: i64) -> Self {
-        let moved = self.sought(offset);
+        let moved = self.copy_at(offset);
         let given_up = self.positions.progress(|progress| progress.given_up().clone());
 
         // The copy counts as sought if the original is still at the target of a seek. The offset of a
@@ -331,8 +342,14 @@ impl OwnedPartition {
         let overrules_actor = self.is_starting() && self.settings.has_partition_actors;
         moved.actor.set_sought((was_sought || overrules_actor).then_some(offset));
 
-        // In a recreated topic, the same offsets hold other records. A starting claim has read nothing.
-        if !self.commits.incarnation.is_outdated() && !self.is_starting() {
+        // In a recreated topic, the same offsets hold other records.
+        if self.commits.incarnation.is_outdated() {
+            return moved;
+        }
+        moved.problems.inherit_sighting(self.problems.sighting());
+
+        // A starting claim has read nothing.
+        if !self.is_starting() {
             moved.positions.progress(|progress| progress.inherit(&given_up));
             moved.log.set_read_epoch(self.read_epoch());
         }
@@ -412,6 +429,7 @@ impl OwnedPartition {
     pub fn topic_recreated(&self) {
         self.log.recreated();
         self.evidence.recreated();
+        self.start.letters.forget_from(0);
         self.commits.incarnation.advance();
     }
 
@@ -609,11 +627,24 @@ impl OwnedPartition {
         self.problems.due_wait()?.until.checked_duration_since(Instant::now())
     }
 
+    /// Gives the [time lag](Self::time_lag) those timestamps of a decoded batch that its header lacks.
+    #[inline]
+    pub(crate) fn note_decoded(&self, batch: &RecordBatch) {
+        if OwnTimes::is_mixed(batch) {
+            let punctual = log_state::punctual_timestamp(self.settings.delay.unwrap_or_default());
+            let acked = self.positions.acked();
+            self.problems.own_times().decoded(batch, acked, punctual);
+        }
+    }
+
     /// How long the first unacknowledged record has waited beyond its topic's delay, by its timestamp. `None`
     /// if that is unknown.
     pub(crate) fn time_lag(&self) -> Option<Duration> {
         let acked = self.positions.acked();
-        let age = self.log.time_lag(acked)?;
+        let age = match self.problems.own_time(acked) {
+            Some(time) => clock::since_1970().saturating_sub(Duration::from_millis(time.unsigned_abs())),
+            None => self.log.time_lag(acked)?,
+        };
 
         let is_due = self.problems.due_wait().is_none_or(|wait| acked < wait.offset);
         Some(if is_due {

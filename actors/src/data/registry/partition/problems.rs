@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::SystemTime;
 
+use kafka_troupe_proto::group::start::Sighting;
+use kafka_troupe_proto::kafka::records::OwnTimes;
 use tokio::time::Instant;
 
 use super::{Delayed, DueWait, Halt, HaltCause, OwnedPartition};
@@ -41,6 +43,7 @@ struct Details {
     retries: Mutex<BTreeMap<i64, Retried>>,
     /// When the records of a retry topic or a delayed topic are due.
     delayed: Mutex<Delayed>,
+    own_times: Mutex<OwnTimes>,
     /// The records whose decoder is not ready, by offset.
     decoder_waits: Mutex<BTreeMap<i64, WaitingRecord>>,
 }
@@ -163,7 +166,9 @@ impl SkippedByReset {
 
 impl Problems {
     pub(super) fn renewed(&self) -> Self {
-        Self { skipped: self.skipped.clone(), ..Self::default() }
+        let renewed = Self { skipped: self.skipped.clone(), ..Self::default() };
+        renewed.inherit_sighting(self.sighting());
+        renewed
     }
 
     /// The details, for recording a problem.
@@ -344,6 +349,7 @@ impl Problems {
         if let Some(details) = self.details.get() {
             lock(&details.retries).clear();
             *lock(&details.delayed) = Delayed::default();
+            *lock(&details.own_times) = OwnTimes::default();
         }
     }
 
@@ -354,6 +360,32 @@ impl Problems {
 
     pub(crate) fn delayed(&self) -> MutexGuard<'_, Delayed> {
         lock(&self.details().delayed)
+    }
+
+    /// See [`Delayed::sighting`].
+    pub(crate) fn sighting(&self) -> Option<Sighting> {
+        lock(&self.details.get()?.delayed).sighting
+    }
+
+    pub(crate) fn inherit_sighting(&self, sighting: Option<Sighting>) {
+        if sighting.is_some() {
+            self.delayed().sighting = sighting;
+        }
+    }
+
+    pub(super) fn forget_sighting(&self) {
+        if let Some(details) = self.details.get() {
+            lock(&details.delayed).sighting = None;
+        }
+    }
+
+    pub(super) fn own_times(&self) -> MutexGuard<'_, OwnTimes> {
+        lock(&self.details().own_times)
+    }
+
+    /// The timestamp of the record at `offset`, if it belongs to a decoded mixed batch.
+    pub(super) fn own_time(&self, offset: i64) -> Option<i64> {
+        lock(&self.details.get()?.own_times).of(offset)
     }
 
     /// The first retry at or after `acked`. Earlier ones are removed here, so that a success costs no lock.

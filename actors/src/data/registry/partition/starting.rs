@@ -8,6 +8,8 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 
+use super::new_notes::NewNotes;
+use super::written_letters::WrittenLetters;
 use super::{Halt, HaltCause, HaltReason, NO_OFFSET, OwnedPartition};
 use crate::data::registry::Recalled;
 use crate::data::start_offset::{self, Declaration, Facts, LogChange, Source, Start, WhyIgnored};
@@ -22,6 +24,8 @@ const UNDECLARED_EMIT: &str = "a handler that stores offsets has called emit, so
 pub(crate) struct ClaimStart {
     /// No input from this offset on has had output from an earlier owner, or a total from this one.
     output_end: AtomicI64,
+    pub(crate) letters: WrittenLetters,
+    pub(crate) new_notes: NewNotes,
     has_supplied_offset: AtomicBool,
     /// The listener has supplied a stored offset, and the handler has not promised to emit for repeats.
     forbids_emit: AtomicBool,

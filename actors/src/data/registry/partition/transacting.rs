@@ -68,6 +68,7 @@ impl OwnedPartition {
         self.commits.set_committed_seal(self.positions.progress(|progress| progress.seals().committed()));
 
         for letter in letters {
+            self.note_written_letter(&*letter);
             letter.log(self);
         }
     }

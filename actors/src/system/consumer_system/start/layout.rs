@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use actix::{Arbiter, ArbiterHandle, System};
 use kafka_troupe_proto::collections::OrderedMap;
-use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::config::{ConsumerConfig, Coordination, OffsetsStorage};
 
 use super::stored_offsets::with_partition_actors;
 use crate::actors::stream_queue::{HandlerFactory, Handling, Streams};
@@ -91,6 +91,7 @@ impl StreamPlan<'_> {
             former_groups: self.config.former_group_ids.clone(),
             drain_timeout: self.config.drain_timeout,
             handler_stuck: self.config.handler_stuck,
+            has_stamps: self.has_stamps(),
             has_handler: handling.is_some(),
             has_partition_actors: handling.is_some_and(|handling| handling.mode.is_per_partition()),
             changelog: handling.and_then(|handling| handling.changelog.clone()),
@@ -102,6 +103,15 @@ impl StreamPlan<'_> {
             may_store_offsets: self.may_store_offsets(handler),
             forbids_emit,
         }
+    }
+
+    /// Offsets in ZooKeeper have no metadata, and a bridge uses that for its tag.
+    fn has_stamps(&self) -> bool {
+        let config = self.config;
+        let commits_to_kafka = config.has_group() && config.offsets_storage == OffsetsStorage::Kafka;
+        let commits_by_itself = config.auto_commit_enable || config.exactly_once;
+
+        commits_to_kafka && commits_by_itself && config.coordination != Coordination::Bridge
     }
 
     /// A listener seeks only once its store has an offset, so not in a partition's first run. Calls by key

@@ -3,7 +3,7 @@
 
 use kafka_troupe::admin::{KafkaAdmin, KafkaGroup};
 use kafka_troupe_proto::group::reset::StoredOffsets;
-use kafka_troupe_proto::group::start::Stamp;
+use kafka_troupe_proto::group::start::Notes;
 
 use super::plan::{Found, Plan, Written};
 use crate::dead_letters::commits_of_reset;
@@ -26,7 +26,7 @@ pub async fn find(kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
 
     for (key, committed) in kafka.committed(group, None).await? {
         found.exists = true;
-        let has_durable_state = Stamp::seal_in(&committed.metadata) > 0;
+        let has_durable_state = Notes::parse(&committed.metadata).seal > 0;
         if has_durable_state {
             found.with_durable_state.insert(key.clone());
         }

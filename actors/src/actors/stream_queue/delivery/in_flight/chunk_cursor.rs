@@ -88,6 +88,7 @@ impl ChunkCursor {
             let Some(OpenBatch { batch, cursor }) = &mut self.open_batch else {
                 match self.batches.next_batch(decompressor) {
                     Some(Ok(batch)) if self.admit(&batch) => {
+                        self.chunk.partition.note_decoded(&batch);
                         let cursor = batch.records();
                         self.open_batch = Some(OpenBatch { batch, cursor });
                         self.turn.start();

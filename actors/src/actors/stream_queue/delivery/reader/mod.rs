@@ -326,6 +326,8 @@ impl ChunkReader {
         // The cursor yields no records for a control batch.
         let cursor = batch.records();
         let claim = Arc::clone(&self.chunk.partition);
+        claim.note_decoded(&batch);
+
         let batch = SharedBatch::new(batch, claim.into());
         self.open_batch = Some(OpenBatch { batch, cursor, held_back: None });
     }

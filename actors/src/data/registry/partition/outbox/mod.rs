@@ -21,7 +21,7 @@ use kafka_troupe_proto::progress::{Progress, Taken};
 use tokio::time::Instant;
 
 use super::letter_waits::LetterWaits;
-use super::{OwnedPartition, Retried, UnwrittenLetter};
+use super::{LetterInput, OwnedPartition, Retried, UnwrittenLetter};
 use crate::base::retry::backoff;
 use crate::data::registry::{Credit, StreamSettings, Usage};
 use crate::data::traces::OutputSpans;
@@ -53,6 +53,7 @@ pub(crate) struct Binding {
 
 /// What an outbox knows of a dead letter or a retry until that is stored.
 pub(crate) trait LetterNote: Send + Sync {
+    fn input(&self) -> LetterInput;
     fn topic(&self) -> &Arc<str>;
     fn is_retry(&self) -> bool;
     fn since(&self) -> SystemTime;
@@ -321,6 +322,11 @@ impl Outbox {
         true
     }
 
+    /// The records whose letters are staged or stored, and not committed.
+    pub(super) fn inputs_of_uncommitted_letters(&self) -> Vec<LetterInput> {
+        self.uncommitted_letters.iter().chain(self.letters.values()).map(|letter| letter.input()).collect()
+    }
+
     #[inline]
     pub(super) fn is_transactional(&self) -> bool {
         self.progress.last_cut().is_some()
@@ -333,7 +339,9 @@ impl Outbox {
     #[inline]
     pub(crate) fn awaits_letter(&self) -> bool {
         let can_be_written = |input: i64| !self.is_transactional() || input < self.progress.finished();
-        self.letter_waits.barrier().is_some_and(can_be_written) || self.letter_needs_flush()
+        self.letter_waits.barrier().is_some_and(can_be_written)
+            || self.letter_waits.has_letter_written_alone()
+            || self.letter_needs_flush()
     }
 
     /// Whether the partition's actor must finish its deferred records, because an awaited letter follows
@@ -385,7 +393,7 @@ impl Outbox {
 
         // A claim without a writer has no output.
         let Some(binding) = self.output_binding.as_ref().or(self.letter_binding.as_ref()) else {
-            return false;
+            return self.letter_waits.has_letter_written_alone();
         };
         update_oldest(&mut self.first_unstored, released.numbers().next());
 
