@@ -188,6 +188,28 @@ fn the_deposed_leader_alone_does_not_lower_an_end_that_its_successor_has_listed(
 }
 
 #[test]
+fn a_job_that_reaches_only_the_deposed_broker_waits_a_minute_for_another_and_then_warns() {
+    for (silence, expected) in [(secs(30), &["old", "new"][..]), (secs(3_000), &["old"])] {
+        with_brokers(3, Epochs::Reported, async |cluster| {
+            let (log, _guard) = Log::begin();
+            depose(cluster);
+            let until = Instant::now() + silence;
+            let is_silent = move |broker| broker != 0 && Instant::now() < until;
+            cluster
+                .brokers()
+                .set_script(move |it| if is_silent(it.broker) { Fate::Close } else { Fate::Respond });
+
+            let (handled, handler) = recording();
+            let member = start(cluster, &[("troupe.coordination", "none")], topic().handle(handler)).await;
+            member.run_to_end().await.unwrap();
+
+            assert_eq!(handled.all(), expected);
+            assert_eq!(log.count("may end before the newest records"), usize::from(expected.len() == 1));
+        });
+    }
+}
+
+#[test]
 fn a_silent_second_broker_only_delays_a_table() {
     with_brokers(2, Epochs::Reported, async |cluster| {
         cluster.brokers().set_script(|it| if it.broker == 1 { Fate::Ignore } else { Fate::Respond });

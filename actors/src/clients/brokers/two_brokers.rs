@@ -45,13 +45,15 @@ impl ClusterClient {
             && !leaders.brokers.iter().any(|broker| broker.is_at(&leaders.source));
         if is_alias {
             let Some(identified) = self.ask_another(&leaders.source, topics).await else {
+                leaders.lacks_second_answer = true;
                 return Ok(leaders);
             };
             leaders = identified;
         }
 
-        if let Some(second) = self.ask_another(&leaders.source, topics).await {
-            leaders.merge(second);
+        match self.ask_another(&leaders.source, topics).await {
+            Some(second) => leaders.merge(second),
+            None => leaders.lacks_second_answer = true,
         }
         Ok(leaders)
     }

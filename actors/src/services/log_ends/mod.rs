@@ -126,6 +126,11 @@ impl Logs<'_> {
         Vec::from_iter((0..count).map(|number| TopicPartition::new(Arc::clone(topic), number)))
     }
 
+    /// Whether the leaders rest on one broker's word, although the cluster has more.
+    pub(crate) fn lack_second_answer(&self) -> bool {
+        self.leaders.lacks_second_answer
+    }
+
     /// The epoch of the leader that will be asked, if there is one and the brokers report epochs.
     pub(crate) fn leader_epoch(&self, key: &TopicPartition) -> Option<i32> {
         let (led, _) = self.leaders.broker_of(key).ok()?;

@@ -22,6 +22,8 @@ pub(crate) struct Leaders {
     pub(crate) source: BrokerAddress,
     /// The live brokers.
     pub(crate) brokers: Vec<BrokerAddress>,
+    /// A second broker was asked, and none of the others that the first lists has responded.
+    pub(crate) lacks_second_answer: bool,
     /// Topic-level errors.
     refused: OrderedMap<Arc<str>, ErrorCode>,
     ids: OrderedMap<Arc<str>, TopicId>,
@@ -141,6 +143,7 @@ impl Leaders {
     pub(super) fn none(source: BrokerAddress) -> Self {
         Self {
             source,
+            lacks_second_answer: false,
             brokers: Vec::new(),
             refused: OrderedMap::new(),
             ids: OrderedMap::new(),

@@ -34,6 +34,10 @@ use crate::system::consumer_system::ConsumerHandle;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between listings.
 const LISTING_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a job waits for a second broker. By then a healthy broker no longer lists dead ones.
+const SECOND_ANSWER_WAIT: Duration = Duration::from_secs(60);
+
+const NO_SECOND_ANSWER: &str = "only one broker responds, and it may be cut off from the others";
 
 /// One wait of a member for the ends of its logs.
 pub(crate) struct Goal {
@@ -55,6 +59,8 @@ pub(crate) struct Goal {
     /// For a job: the timers of durable state that could fire at this time, in Unix milliseconds, must be
     /// committed too.
     timers_until: Option<i64>,
+    /// For a job: until when its goals wait for a second broker. `None` once they are set.
+    second_answer_until: Option<Instant>,
 }
 
 /// A log whose leader has responded to the last listing.
@@ -137,6 +143,7 @@ impl Goal {
             allows_missing_topics: member.config.allow_missing_topics,
             patience: None,
             timers_until: None,
+            second_answer_until: None,
         }
     }
 
@@ -149,6 +156,11 @@ impl Goal {
     /// milliseconds.
     pub(super) fn with_timers_until(self, time: i64) -> Self {
         Self { timers_until: Some(time), ..self }
+    }
+
+    /// Makes the first ends wait for a second broker. A job that has ended cannot make up for a low end.
+    pub(super) fn with_second_answer(self) -> Self {
+        Self { second_answer_until: Some(self.began + SECOND_ANSWER_WAIT), ..self }
     }
 
     /// Makes the goal wait for a missing topic, and then fail, whatever `troupe.allow.missing.topics` says.
@@ -180,6 +192,7 @@ impl Goal {
         let Ok(listing) = self.member.system.send(ListLogs(self.scope.clone())).await else {
             return Err(self.member.why_ended().await);
         };
+        let listing = listing.and_then(|listing| self.await_second_answer(listing));
 
         // A member that has just started soon knows its partitions, so the first listings follow each other
         // quickly.
@@ -205,6 +218,20 @@ impl Goal {
 
         self.listing = listing;
         Ok(())
+    }
+
+    /// Refuses a job's first listing while only one broker has named its leaders.
+    fn await_second_answer(&mut self, listing: Listing) -> Result<Listing, String> {
+        if let Some(until) = self.second_answer_until.take()
+            && listing.lacks_second_answer
+        {
+            if Instant::now() < until {
+                self.second_answer_until = Some(until);
+                return Err(NO_SECOND_ANSWER.to_owned());
+            }
+            tracing::warn!(why = NO_SECOND_ANSWER, "the job may end before the newest records");
+        }
+        Ok(listing)
     }
 
     /// See [`Listing::has_later_stage`].

@@ -298,7 +298,7 @@ impl<'a> MemberJob<'a> {
         until_discovered(self.member, |wait| self.report_wait(wait)).await?;
 
         for stage in 0.. {
-            let goal = Goal::new(self.member, Scope::Stage(stage));
+            let goal = Goal::new(self.member, Scope::Stage(stage)).with_second_answer();
             let mut goal = goal.with_patience(self.job.patience).with_timers_until(began);
             let finished = self.finish(&mut goal).await;
             if finished.as_ref().is_err_and(needs_operator) {

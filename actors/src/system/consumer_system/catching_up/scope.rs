@@ -48,6 +48,8 @@ pub(super) struct Listing {
     pub(super) assigned: Option<BTreeSet<TopicPartition>>,
     /// Whether the member has retry topics or fed topics after those of the scope.
     pub(super) has_later_stage: bool,
+    /// Only one of several brokers has named the leaders, and it may be deposed.
+    pub(super) lacks_second_answer: bool,
 }
 
 impl Handler<ListLogs> for ConsumerSystem {
@@ -86,6 +88,7 @@ async fn list(claiming: &Claiming, scope: &Scope) -> Result<Listing, String> {
 
     let requests = if let Scope::Partition(_, requests) = scope { *requests } else { Requests::Own };
     let logs = claiming.log_ends.logs_of(topics.clone(), requests).await?;
+    listing.lacks_second_answer = logs.lack_second_answer();
 
     let mut keys = Vec::new();
     for topic in &topics {
