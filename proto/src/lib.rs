@@ -25,6 +25,8 @@ mod backoff;
 pub mod collections;
 pub mod config;
 #[doc(hidden)]
+pub mod escaping;
+#[doc(hidden)]
 pub mod group;
 pub mod health;
 #[doc(hidden)]

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::{FaultKind, GRACE, discard_advice, skip_advice, times, without_direction_controls};
+use super::{FaultKind, GRACE, discard_advice, skip_advice, times};
 use crate::TopicPartition;
+use crate::escaping::without_controls;
 
 /// One reason why a member is failing. `Status::faults` lists them. The faults of a simulation, such as
 /// `Zombie`, are another type: `testkit::Fault`.
@@ -289,6 +290,6 @@ impl Fault {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&without_direction_controls(&self.with_advice(self.summary())))
+        f.write_str(&without_controls(&self.with_advice(self.summary())))
     }
 }

@@ -8,7 +8,6 @@ mod kind;
 #[doc(hidden)]
 pub mod snapshot;
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use serde::ser::{Serialize, SerializeStruct as _, Serializer};
@@ -268,31 +267,6 @@ fn problem_of_session(member: &StatusSnapshot) -> Option<&'static str> {
         _ => "the member has no session with the group coordinator, and is not in its group",
     };
     Some(why)
-}
-
-/// Escapes the characters that change the direction of text. An error may quote a record, in which U+202E
-/// would print the advice that follows it backwards.
-#[doc(hidden)]
-pub fn without_direction_controls(text: &str) -> Cow<'_, str> {
-    let is_control = |character| {
-        matches!(
-            character,
-            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
-        )
-    };
-    if !text.contains(is_control) {
-        return Cow::Borrowed(text);
-    }
-
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        if is_control(character) {
-            escaped.extend(character.escape_unicode());
-        } else {
-            escaped.push(character);
-        }
-    }
-    Cow::Owned(escaped)
 }
 
 /// A number of attempts in words: "once", or "2 times".

@@ -1,6 +1,7 @@
 //! The settings that a share group has on its brokers.
 
 use crate::config::{ConsumerConfig, OffsetReset};
+use crate::escaping::shell_word;
 use crate::kafka::describe_configs::DescribeConfigsResponse;
 
 // The keys of a group's settings.
@@ -290,16 +291,10 @@ impl GroupSettings {
 /// The shell command that changes settings of the member's group.
 fn alter_command(config: &ConsumerConfig, settings: &str) -> String {
     let server = config.bootstrap_servers.addresses().first().map(ToString::to_string).unwrap_or_default();
-    let server = quoted(&server);
-    let group = quoted(&config.group_id);
+    let server = shell_word(&server);
+    let group = shell_word(&config.group_id);
 
     format!("kafka-configs.sh --bootstrap-server {server} --alter --group={group} --add-config {settings}")
-}
-
-/// The word as one argument in a shell.
-fn quoted(word: &str) -> String {
-    let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-:".contains(letter));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Why a partition does not get its state, and what an operator can do.
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::escaping::shell_word;
 use kafka_troupe_proto::state::Finding;
 
 /// What stops a restore.
@@ -52,7 +53,7 @@ pub(super) struct Place<'a> {
 impl Place<'_> {
     pub(super) fn explain(&self, problem: &Problem) -> String {
         let Self { changelog, input_partitions, max_bytes, .. } = self;
-        let server = quoted(self.server);
+        let server = shell_word(self.server);
         let topic = format!("--bootstrap-server {server} --topic {changelog}");
         let input = &self.input.topic;
 
@@ -102,12 +103,12 @@ impl Place<'_> {
     }
 
     fn servers(&self) -> String {
-        format!("--bootstrap-server {}", quoted(self.server))
+        format!("--bootstrap-server {}", shell_word(self.server))
     }
 
     /// The beginning of the command that resets the group's offsets.
     fn reset(&self) -> String {
-        format!("troupe groups reset {} --group {}", self.servers(), quoted(self.group))
+        format!("troupe groups reset {} --group {}", self.servers(), shell_word(self.group))
     }
 
     fn rebuild(&self) -> String {
@@ -164,11 +165,4 @@ impl Place<'_> {
             ),
         }
     }
-}
-
-/// One word of a shell command.
-fn quoted(text: &str) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "._-:".contains(character);
-
-    if text.chars().all(is_plain) { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

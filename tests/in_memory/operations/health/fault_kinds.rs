@@ -129,20 +129,23 @@ fn a_factory_or_a_flush_that_hangs_is_not_said_to_handle_a_record() {
 }
 
 #[test]
-fn a_record_cannot_reverse_the_advice_in_health_or_in_the_log() {
+fn a_record_cannot_add_a_line_or_reverse_the_advice_in_health_or_in_the_log() {
     for kind in [Group::Cooperative, Group::Share] {
         run_in(kind, async |cluster| {
             let (log, _logging) = Log::begin();
             let (member, _) = scripted(cluster, retry(0), &Script::always(Action::Fail)).await;
             sleep(secs(10)).await;
-            produce(cluster, &["a\u{202e}b"]);
+            produce(cluster, &["a\u{202e}\n\u{1b}b"]);
             sleep(secs(10)).await;
 
             let health = faults(&member).await;
             for text in [health, log.warnings().concat()] {
-                assert!(text.contains(r"a\u{202e}b is bad") && !text.contains('\u{202e}'), "{text:?}");
+                assert!(
+                    text.contains(r"a\u{202e}\n\u{1b}b is bad") && !text.contains(['\u{202e}', '\u{1b}']),
+                    "{text:?}"
+                );
             }
-            assert_eq!(member.status().await.unwrap().faults[0].cause, "a\u{202e}b is bad");
+            assert_eq!(member.status().await.unwrap().faults[0].cause, "a\u{202e}\n\u{1b}b is bad");
         });
     }
 }

@@ -14,8 +14,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::escaping::without_controls;
 use kafka_troupe_proto::group::{Remedy, Unstored};
-use kafka_troupe_proto::health::{ACTOR_ENDED, FaultKind, GRACE, times, without_direction_controls};
+use kafka_troupe_proto::health::{ACTOR_ENDED, FaultKind, GRACE, times};
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 use kafka_troupe_proto::{Decision, OutputProblem};
 use tokio::runtime::Handle;
@@ -375,7 +376,7 @@ impl FollowUp {
     fn failure(&self) -> String {
         let partition = &self.job.locked().lock.partition;
         let offset = self.job.record.offset();
-        let why = without_direction_controls(&self.why);
+        let why = without_controls(&self.why);
 
         format!("{partition}@{offset}, tried {}: {why}", times(self.attempts()))
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::{times, without_direction_controls};
+use kafka_troupe_proto::escaping::without_controls;
+use kafka_troupe_proto::health::times;
 
 use super::advice::Advice;
 use crate::base::clock;
@@ -49,7 +50,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { partition, offset, why, attempts } = self;
-        let why = without_direction_controls(why);
+        let why = without_controls(why);
         write!(f, "{}@{offset}, tried {}: {why}", partition.topic_partition, times(*attempts))
     }
 }

@@ -18,6 +18,7 @@ use std::time::Duration;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::IsolationLevel;
+use kafka_troupe_proto::escaping::without_controls;
 use kafka_troupe_proto::health::GRACE;
 use tokio::time::Instant;
 
@@ -99,7 +100,7 @@ pub(crate) enum Wait {
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Failed(error) => error.fmt(f),
+            Self::Failed(error) => f.write_str(&without_controls(&error.to_string())),
             Self::Transaction { partition, offset } => write!(
                 f,
                 "{partition} has an open transaction at offset {offset}, which hides the later records until \
