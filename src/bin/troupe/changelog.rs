@@ -3,7 +3,7 @@
 //! A record is either a write, which sets or deletes a value or a timer, or a mark. A mark ends a numbered
 //! set of writes (a seal), and says up to which input offset the changelog holds the state.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use kafka_troupe::Record;
 use kafka_troupe::admin::StartAt;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::exit::{Answer, Failure, Outcome};
 use crate::output::shown::shown;
-use crate::output::{Output, bytes};
+use crate::output::{Output, bytes, stdout};
 use crate::reading::{Isolation, Purpose, Reading, partitions};
 use crate::servers::Servers;
 use crate::time;
@@ -41,9 +41,9 @@ pub async fn run(args: Args, output: Output) -> Outcome {
 
         if output == Output::Json {
             let separator = if printed == 0 { '[' } else { ',' };
-            write!(io::stdout(), "{separator}\n  {}", line.json())?;
+            write!(stdout(), "{separator}\n  {}", line.json())?;
         } else {
-            writeln!(io::stdout(), "{}", shown(&line.text()))?;
+            writeln!(stdout(), "{}", shown(&line.text()))?;
         }
 
         printed += 1;
@@ -51,7 +51,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     }
 
     if output == Output::Json {
-        writeln!(io::stdout(), "{}", if printed == 0 { "[]" } else { "\n]" })?;
+        writeln!(stdout(), "{}", if printed == 0 { "[]" } else { "\n]" })?;
     }
 
     if let Some(failure) = reading.failure() {

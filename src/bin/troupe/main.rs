@@ -150,8 +150,10 @@ fn parse_and_run() -> std::process::ExitCode {
 
     let matches = examples::add(Cli::command(), "troupe").get_matches_from(rewritten.line);
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    if let Command::Consume(args) = &mut cli.command {
-        args.is_kafka_script = rewritten.is_kafka_script;
+    match &mut cli.command {
+        Command::Consume(args) => args.is_kafka_script = rewritten.is_kafka_script,
+        Command::Produce(args) => args.is_kafka_script = rewritten.is_kafka_script,
+        _ => {}
     }
 
     for note in &rewritten.notes {

@@ -9,10 +9,12 @@ use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe_actors::ReadOptions;
 use kafka_troupe_actors::broker_connection::ConnectOptions;
 use kafka_troupe_proto::config::{self, Parsed, SecurityConfig, ServerAddress};
+use kafka_troupe_proto::escaping::shell_word;
 use kafka_troupe_proto::zk::connect_string::ConnectString;
 
 use crate::exit::Failure;
 use crate::input_file;
+use crate::output::joined;
 
 /// The advice for a ZooKeeper path at which no brokers are registered.
 pub const CHROOT_HINT: &str = "If Kafka uses a chroot, add it: --zookeeper host:port/chroot. If Kafka runs \
@@ -69,6 +71,19 @@ impl Servers {
     /// Takes the connection settings from `config` instead of `--command-config`.
     pub fn configured(&self, config: &ConsumerConfig) -> Self {
         Self { settings: Arc::new(Settings::from(config).into()), ..self.clone() }
+    }
+
+    /// These flags as they were given, for a command that is meant to be pasted.
+    pub fn flags(&self) -> String {
+        let file = self.command_config.as_ref().map(|file| file.display().to_string());
+        let values = [
+            ("zookeeper", &self.zookeeper),
+            ("bootstrap-server", &self.bootstrap_server),
+            ("command-config", &file),
+        ];
+
+        let given = values.into_iter().filter_map(|(flag, value)| Some((flag, value.as_ref()?)));
+        joined(given.map(|(flag, value)| format!("--{flag} {}", shell_word(value))), " ")
     }
 
     /// Requires `--zookeeper` or `--bootstrap-server`.

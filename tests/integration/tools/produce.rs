@@ -25,9 +25,7 @@ pub fn produce(cluster: &Cluster, flags: &str, input: &[u8]) -> Ended {
 
 fn consume(cluster: &Cluster, flags: &str) -> Vec<String> {
     let command = format!("consume --bootstrap-server {} --no-wait-at-logend", cluster.bootstrap());
-    let mut lines = troupe_line(&format!("{command} --from-beginning --topic {flags}")).printed();
-    lines.retain(|line| !line.starts_with("Terminating."));
-    lines
+    troupe_line(&format!("{command} --from-beginning --topic {flags}")).printed()
 }
 
 fn text_of_any_system_and_binary_values_are_stored(cluster: &Cluster) {
@@ -41,6 +39,23 @@ fn text_of_any_system_and_binary_values_are_stored(cluster: &Cluster) {
     let printed = consume(cluster, "typed-lines --partition 1 --property print.key=true --value-decoder hex");
     assert_eq!(printed, ["a\t31", "b\tff000d01", "c\t33"]);
     produce(cluster, "typed-lines --partition 2", b"").assert(1, "a --partition below 2");
+}
+
+#[test]
+fn blank_lines_at_the_end_of_a_text_are_counted_and_not_stored() {
+    let (cluster, name) = (on_3_9_1(), "blank-end");
+    topic(cluster, name, 1, 0);
+
+    produce(cluster, name, b"a\r\n\r\nb\r\n\r\n\n").assert(0, "stored: 3; blank lines skipped at the end: 2");
+    assert_eq!(consume(cluster, name), ["a", "", "b"]);
+
+    produce(cluster, "blank-end --value-encoding hex", b"61\n\n").assert(0, "records stored: 2\n");
+    produce(cluster, "blank-end --property line.separator=;", b"a;;").assert(0, "records stored: 2\n");
+
+    let script =
+        format!("kafka-console-producer.sh --bootstrap-server {} --topic {name}", cluster.bootstrap());
+    let line = format!(r#"printf 'a\n\n' | "$TROUPE" {script}"#);
+    Troupe::shell(cluster, &line).end().assert(0, "records stored: 2\n");
 }
 
 #[test]
@@ -77,7 +92,7 @@ fn a_rejected_line_ends_the_run_with_an_exact_count_although_the_input_is_open()
     let stored = cluster.log_end_offsets("keys-only").unwrap()[0];
     assert_eq!(
         *tally,
-        json!({ "lines_sent": stored + 1, "stored": stored, "lines_not_stored": [2], "lines_in_doubt": [] })
+        json!({ "lines_sent": stored + 1, "stored": stored, "blank_lines_skipped": 0, "lines_not_stored": [2], "lines_in_doubt": [] })
     );
     produce(cluster, &format!("{flags} --sync"), input)
         .assert(3, "stored: 1; not stored: 1 (line 2); nothing was sent from line 3 on");

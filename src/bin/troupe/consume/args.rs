@@ -110,8 +110,12 @@ pub struct Topics {
 impl Args {
     /// Whether the command line itself names a group, and not only a file.
     pub fn names_group(&self) -> bool {
-        let mut properties = self.consumer_property.iter().chain(&self.property);
-        self.group.is_some() || properties.any(|(key, _)| key == "group.id")
+        self.group.is_some() || self.names_property("group.id")
+    }
+
+    /// Whether the command line itself sets a property.
+    pub fn names_property(&self, wanted: &str) -> bool {
+        self.consumer_property.iter().chain(&self.property).any(|(key, _)| key == wanted)
     }
 
     /// `--max-messages`. A negative value means no limit, as in Kafka's tool.
@@ -168,7 +172,7 @@ pub struct SimpleArgs {
     /// records, or an offset
     #[arg(long, value_name = "OFFSET", requires = "partition", allow_hyphen_values = true)]
     #[arg(conflicts_with = "from_beginning", value_parser = start_at)]
-    pub offset: Option<StartAt>,
+    pub offset: Option<Offset>,
     /// Without a group: exit at the current end of the log
     #[arg(long)]
     pub no_wait_at_logend: bool,
@@ -177,21 +181,29 @@ pub struct SimpleArgs {
     pub print_offsets: bool,
 }
 
+/// The value of `--offset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Offset {
+    At(StartAt),
+    /// Before this many last records.
+    Last(u64),
+}
+
 /// Parses `--offset`. As in Kafka's protocol, -2 is the log start and -1 is the log end.
-pub fn start_at(text: &str) -> Result<StartAt, String> {
+pub fn start_at(text: &str) -> Result<Offset, String> {
     let text = text.trim().to_ascii_lowercase();
 
     if let Some(after_latest) = text.strip_prefix("latest")
         && let Some(count) = after_latest.trim().strip_prefix('-')
         && let Ok(count) = count.trim().parse()
     {
-        return Ok(StartAt::BeforeEnd(count));
+        return Ok(Offset::Last(count));
     }
 
     match (text.as_str(), text.parse()) {
-        ("earliest", _) | (_, Ok(-2)) => Ok(StartAt::Earliest),
-        ("latest", _) | (_, Ok(-1)) => Ok(StartAt::Latest),
-        (_, Ok(offset)) if offset >= 0 => Ok(StartAt::Offset(offset)),
+        ("earliest", _) | (_, Ok(-2)) => Ok(Offset::At(StartAt::Earliest)),
+        ("latest", _) | (_, Ok(-1)) => Ok(Offset::At(StartAt::Latest)),
+        (_, Ok(offset)) if offset >= 0 => Ok(Offset::At(StartAt::Offset(offset))),
         _ => Err("must be earliest, latest, latest-N, or a non-negative offset".to_owned()),
     }
 }

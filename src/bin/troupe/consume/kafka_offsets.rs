@@ -7,6 +7,7 @@ use kafka_troupe::ConsumerConfig;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe_actors::broker_connection::ConnectOptions;
 use kafka_troupe_proto::config::OffsetsStorage;
+use kafka_troupe_proto::escaping::shell_word;
 
 use crate::exit::Failure;
 
@@ -79,10 +80,11 @@ fn options(config: &ConsumerConfig) -> ConnectOptions {
 
 /// Adds a workaround to the error of brokers that cannot delete groups.
 fn advice(config: &ConsumerConfig, error: &AdminError) -> Failure {
-    let group = match config.zookeeper() {
-        Some(zookeeper) => format!("--zookeeper {zookeeper} --group {}", config.group_id),
-        None => format!("--bootstrap-server {} --group GROUP", config.bootstrap_servers),
+    let servers = match config.zookeeper() {
+        Some(zookeeper) => format!("--zookeeper {}", shell_word(&zookeeper.to_string())),
+        None => format!("--bootstrap-server {}", shell_word(&config.bootstrap_servers.to_string())),
     };
+    let group = format!("{servers} --group {}", shell_word(&config.group_id));
 
     Failure::work(format!(
         "{error}. Nothing was deleted, because the group's offsets in Kafka would still apply. To start \

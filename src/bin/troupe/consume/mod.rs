@@ -8,6 +8,7 @@
 //! | [`group`] | Prepares and deletes the group |
 //! | [`kafka_offsets`] | Checks and deletes the group's offsets in Kafka |
 //! | [`simple`] | Consumes fixed partitions without a member |
+//! | [`last_records`] | Finds the start of `--offset latest-N` |
 //! | [`decoder`] | Decodes keys and values |
 //! | [`printing`] | Prints records with a [`formatter`] until a limit is reached |
 
@@ -16,6 +17,7 @@ mod decoder;
 mod formatter;
 mod group;
 mod kafka_offsets;
+mod last_records;
 mod member;
 mod printing;
 mod settings;
@@ -75,5 +77,10 @@ fn mode(args: &Args, settings: &Settings) -> Result<Mode, Failure> {
         settings.is_groupless(args)
     };
 
+    if args.simple.no_wait_at_logend && !is_simple {
+        return Err(Failure::usage(
+            "--no-wait-at-logend reads without a group; remove the group, or end with --timeout-ms instead",
+        ));
+    }
     Ok(if is_simple { Mode::Simple } else { Mode::Member })
 }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::args::Args;
 use super::formatter::Formatter;
 use crate::exit::{Answer, Failure, Outcome};
-use crate::output::Output;
+use crate::output::{Output, stdout};
 use crate::shutdown_signals::ShutdownSignals;
 
 /// How long a write to a blocked stdout may delay the exit after a signal.
@@ -227,9 +227,12 @@ impl Printing {
         }
 
         if self.print_offsets {
-            let mut offset_line = Vec::new();
-            remark(&format!("next offset = {}", record.offset() + 1), self.is_json, &mut offset_line)?;
-            self.line.splice(..0, offset_line);
+            let offset_line = format!("next offset = {}\n", record.offset() + 1);
+            if self.is_json {
+                say!("{offset_line}");
+            } else {
+                self.line.splice(..0, offset_line.into_bytes());
+            }
         }
 
         match formatted {
@@ -275,22 +278,13 @@ async fn until_ready(record: &Record, not_ready: &NotReady, limit: Duration) -> 
 
 /// Flushes the line, so that it is written before its record is acknowledged.
 fn write_through(line: &[u8]) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     let written = out.write_all(line).and_then(|()| out.flush());
 
     written.map_err(|error| match error.kind() {
         io::ErrorKind::BrokenPipe => Failure::PipeClosed,
         _ => Failure::work(format!("cannot write to standard out: {error}")),
     })
-}
-
-/// Writes a line that is not a record to `out`, or to stderr if the records are JSON.
-pub fn remark(line: &str, is_json: bool, out: &mut impl Write) -> io::Result<()> {
-    if is_json {
-        say!("{line}");
-        return Ok(());
-    }
-    writeln!(out, "{line}")
 }
 
 fn cannot_be_read(unread: &ConsumeError, advice: Option<String>) -> Failure {

@@ -149,6 +149,11 @@ impl Settings {
             return true;
         }
 
+        // A temporary group would only keep the run from ending.
+        if args.simple.no_wait_at_logend && self.get("group.id").is_none() {
+            return true;
+        }
+
         let has_only_brokers =
             self.get("zookeeper.connect").is_none() && self.get("bootstrap.servers").is_some();
         let asks_to_join = self.get(COORDINATION).is_some() && self.get("group.id").is_some();

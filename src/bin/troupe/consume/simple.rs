@@ -1,7 +1,7 @@
 //! Consumes without a group: one partition, like Kafka's simple consumer shell, or whole topics if neither
 //! ZooKeeper nor `--group` is given.
 
-use std::io;
+use std::io::Write;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
@@ -12,16 +12,20 @@ use kafka_troupe::error::ConsumeError;
 use kafka_troupe::{ConsumerConfig, Record, TopicPartition};
 use kafka_troupe_proto::config::OffsetReset;
 
-use super::args::Args;
-use super::printing::{LastRecord, Printed, Printing, Source, remark};
+use super::args::{Args, Offset};
+use super::last_records::start_of_last;
+use super::printing::{LastRecord, Printed, Printing, Source};
 use super::settings::Settings;
 use crate::exit::{Answer, Failure, Outcome};
+use crate::output::stdout;
 use crate::reading::say_open_transactions;
 use crate::servers::Servers;
 use crate::shutdown_signals::ShutdownSignals;
 
 /// Kafka's internal topics, which a filter excludes unless `exclude.internal.topics=false`.
 const INTERNAL_TOPICS: &[&str] = &["__consumer_offsets", "__transaction_state", "__share_group_state"];
+
+const RACK: &str = "client.rack";
 
 /// Prints the records of the selected partitions.
 pub async fn run(
@@ -30,7 +34,7 @@ pub async fn run(
     printing: Printing,
     mut signals: ShutdownSignals,
 ) -> Outcome {
-    refuse_groups(args, settings)?;
+    refuse_flags_of_members(args, settings)?;
     let (servers, config) = servers(args, settings)?;
     let printing = printing.with_default_timeout(config.consumer_timeout);
     let options = read_options(args, settings, &config);
@@ -40,7 +44,7 @@ pub async fn run(
         () = signals.next() => return Ok(Answer::Yes),
     };
 
-    let is_json = printing.is_json;
+    let has_status_on_stdout = args.is_kafka_script && !printing.is_json;
     let Printed { source, outcome } = printing.print(opened, &mut signals).await;
     let Some(source) = source else { return outcome };
 
@@ -53,15 +57,27 @@ pub async fn run(
     }
 
     if source.is_over && source.stops_at_log_end {
-        say_ends(&source.reader, is_json)?;
+        say_ends(&source.reader, has_status_on_stdout)?;
     }
     outcome
 }
 
-/// Refuses the flag that needs a group, and says so if a configured group is not used.
-fn refuse_groups(args: &Args, settings: &Settings) -> Result<(), Failure> {
+/// Refuses the flags that need a member, and says so if a file's group or rack is not used.
+fn refuse_flags_of_members(args: &Args, settings: &Settings) -> Result<(), Failure> {
     if args.delete_consumer_offsets {
         return Err(Failure::usage("--delete-consumer-offsets requires --group"));
+    }
+
+    for (flag, is_given) in [("--threads", args.threads > 1), (RACK, args.names_property(RACK))] {
+        if is_given {
+            return Err(Failure::usage(format!(
+                "{flag} needs a member: remove it, or add --consumer-property troupe.coordination=none and \
+                 omit --partition and --no-wait-at-logend"
+            )));
+        }
+    }
+    if settings.get(RACK).is_some_and(|rack| !rack.is_empty()) {
+        say!("reading without a group: {RACK} is not used, and all records come from the leaders");
     }
 
     if let Some(group) = settings.group()? {
@@ -126,7 +142,14 @@ async fn open(
     let single = single_partition(args);
     let is_single = single.is_some();
     let starts = match single {
-        Some(key) => vec![(key, args.simple.offset.unwrap_or(StartAt::Earliest))],
+        Some(key) => {
+            let start = match args.simple.offset {
+                Some(Offset::Last(count)) => start_of_last(count, &key, &admin, &options).await,
+                Some(Offset::At(start)) => start,
+                None => StartAt::Earliest,
+            };
+            vec![(key, start)]
+        }
         None => all_partitions(args, config, &admin).await?,
     };
 
@@ -202,14 +225,19 @@ fn configured_start(config: &ConsumerConfig) -> StartAt {
     }
 }
 
-/// Prints the simple consumer shell's last line for each partition.
-fn say_ends(reader: &PartitionReader, is_json: bool) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+/// Prints the simple consumer shell's last line for each partition. That script has it on stdout, where a
+/// pipe takes it for a record.
+fn say_ends(reader: &PartitionReader, is_on_stdout: bool) -> Result<(), Failure> {
     for (TopicPartition { topic, partition, .. }, progress) in reader.progress() {
         let offset = progress.position;
         let line =
             format!("Terminating. Reached the end of partition ({topic}, {partition}) at offset {offset}");
-        remark(&line, is_json, &mut out)?;
+
+        if is_on_stdout {
+            writeln!(stdout(), "{line}")?;
+        } else {
+            say!("{line}");
+        }
     }
     Ok(())
 }
@@ -306,13 +334,12 @@ mod tests {
             ("-2", StartAt::Earliest),
             ("LATEST", StartAt::Latest),
             ("-1", StartAt::Latest),
-            ("latest-10", StartAt::BeforeEnd(10)),
-            ("latest - 3", StartAt::BeforeEnd(3)),
             ("0", StartAt::Offset(0)),
             ("9007199254740993", StartAt::Offset(9_007_199_254_740_993)),
         ] {
-            assert_eq!(start_at(text), Ok(expected), "{text}");
+            assert_eq!(start_at(text), Ok(Offset::At(expected)), "{text}");
         }
+        assert_eq!(["latest-10", "latest - 3"].map(start_at), [Ok(Offset::Last(10)), Ok(Offset::Last(3))]);
         for text in ["", "-3", "latest-", "latest-x", "latest+1", "first", "1.5"] {
             assert!(start_at(text).is_err(), "{text}");
         }

@@ -5,11 +5,13 @@ use std::fmt::Display;
 
 use kafka_troupe::admin::{AdminError, KafkaAdmin, LogOffsets, StartAt};
 use kafka_troupe::{Record, TopicPartition};
+use kafka_troupe_proto::escaping::shell_word;
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 
 use super::checkpoint::Checkpoint;
 use super::{partition_of, partitions};
 use crate::exit::Failure;
+use crate::servers::Servers;
 
 /// The progress of a group's redrives is committed under this prefix and the group's name.
 const GROUP_PREFIX: &str = "troupe-redrive.";
@@ -43,6 +45,8 @@ pub async fn commits_of_reset(
 pub struct Checkpoints {
     /// The group that stores the progress: `troupe-redrive.GROUP`.
     group: String,
+    /// The connection flags of the command line.
+    server_flags: String,
     /// Whether no earlier run has stored progress for the topic.
     pub is_first_run: bool,
     by_partition: BTreeMap<TopicPartition, Checkpoint>,
@@ -50,14 +54,24 @@ pub struct Checkpoints {
 
 impl Checkpoints {
     /// Reads the stored progress, and compares it with the logs.
-    pub async fn load(admin: &KafkaAdmin, topic: &str, group: &str) -> Result<Self, Failure> {
+    pub async fn load(
+        servers: &Servers,
+        admin: &KafkaAdmin,
+        topic: &str,
+        group: &str,
+    ) -> Result<Self, Failure> {
         let keys = partitions(admin, "--topic", topic).await?;
         let group = format!("{GROUP_PREFIX}{group}");
         let mut stored = admin.committed(&group, Some(&keys)).await?;
         let log_starts = admin.log_offsets(&keys, EARLIEST).await;
         let log_ends = admin.log_offsets(&keys, LATEST).await;
 
-        let mut loaded = Self { group, is_first_run: stored.is_empty(), by_partition: BTreeMap::new() };
+        let mut loaded = Self {
+            group,
+            server_flags: servers.flags(),
+            is_first_run: stored.is_empty(),
+            by_partition: BTreeMap::new(),
+        };
         for key in keys {
             let log_start = log_offset(&log_starts, &key)?;
             let log_end = log_offset(&log_ends, &key)?;
@@ -125,7 +139,9 @@ impl Checkpoints {
     /// The command that moves a partition's checkpoint.
     pub fn reset_command(&self, key: &TopicPartition, to: impl Display) -> String {
         let TopicPartition { topic, partition, .. } = key;
-        format!("`troupe groups reset --group {} --topic {topic}:{partition} {to} --execute`", self.group)
+        let (servers, group) = (&self.server_flags, shell_word(&self.group));
+
+        format!("`troupe groups reset {servers} --group {group} --topic {topic}:{partition} {to} --execute`")
     }
 
     /// The failure for a log that no longer has the records that were redriven up to `offset`.

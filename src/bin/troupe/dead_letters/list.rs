@@ -1,6 +1,6 @@
 //! `troupe dead-letters list`: prints letters while it reads them.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use kafka_troupe::admin::StartAt;
 use kafka_troupe::{LetterFormat, Record};
@@ -11,7 +11,7 @@ use super::{belongs_to, letter_in, of_brokers, partitions, place};
 use crate::exit::{Outcome, outcome};
 use crate::output::bytes::{json, text};
 use crate::output::shown::shown;
-use crate::output::{Output, or_dash};
+use crate::output::{Output, or_dash, stdout};
 use crate::reading::{Isolation, Purpose, Reading};
 use crate::servers::Servers;
 use crate::time;
@@ -52,9 +52,9 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         match output {
             Output::Json => {
                 let separator = if printed == 0 { '[' } else { ',' };
-                write!(io::stdout(), "{separator}\n  {}", entry.json())?;
+                write!(stdout(), "{separator}\n  {}", entry.json())?;
             }
-            Output::Table | Output::Old(_) => writeln!(io::stdout(), "{}", entry.text())?,
+            Output::Table | Output::Old(_) => writeln!(stdout(), "{}", entry.text())?,
         }
         printed += 1;
         non_letters += u64::from(stored.is_none());
@@ -62,7 +62,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
 
     if output == Output::Json {
         let end_of_array = if printed == 0 { "[]" } else { "\n]" };
-        writeln!(io::stdout(), "{end_of_array}")?;
+        writeln!(stdout(), "{end_of_array}")?;
     }
 
     let left_out = match args.group {

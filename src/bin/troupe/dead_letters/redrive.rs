@@ -93,7 +93,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         partitions(&admin, "--to", to).await?;
     }
 
-    let checkpoints = Checkpoints::load(&admin, &args.topic, &args.group).await?;
+    let checkpoints = Checkpoints::load(&args.servers, &admin, &args.topic, &args.group).await?;
     let mut reading =
         Reading::start(&admin, checkpoints.starts(), Purpose::Process, Isolation::ReadCommitted).await;
     let plan = checked_plan(&args, &admin, &checkpoints, &mut reading).await?;

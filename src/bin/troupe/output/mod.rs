@@ -7,12 +7,15 @@ pub mod diagnostics;
 pub mod old;
 pub mod progress;
 pub mod shown;
+mod stdout;
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 
 use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
+
+pub use stdout::stdout;
 
 /// How rows are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -39,7 +42,7 @@ pub type Column<R> = (&'static str, fn(&R) -> String);
 impl Output {
     /// Prints rows to stdout. If stdout is closed (`| head`), `?` turns the error into a silent exit.
     pub fn print<R: Row>(self, rows: &[R]) -> io::Result<()> {
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         self.write(rows, &mut out)?;
         out.flush()
     }
@@ -70,7 +73,7 @@ pub fn joined(values: impl IntoIterator<Item: Display>, separator: &str) -> Stri
 
 /// Prints a value to stdout as JSON.
 pub fn print_json(value: &(impl Serialize + ?Sized)) -> io::Result<()> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     json(value, &mut out)?;
     out.flush()
 }

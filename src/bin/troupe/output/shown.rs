@@ -2,29 +2,16 @@
 
 use std::borrow::Cow;
 
+use kafka_troupe_proto::escaping::{escaped, is_control};
+
 /// Escapes control characters, and invisible ones such as direction overrides and zero-width joiners.
 pub fn shown(text: &str) -> Cow<'_, str> {
-    if !text.chars().any(needs_escape) {
-        return Cow::Borrowed(text);
-    }
-
-    let mut shown = String::with_capacity(text.len() + 8);
-    for character in text.chars() {
-        if needs_escape(character) {
-            shown.extend(character.escape_default());
-        } else {
-            shown.push(character);
-        }
-    }
-
-    Cow::Owned(shown)
+    escaped(text, needs_escape)
 }
 
 fn needs_escape(character: char) -> bool {
-    let is_invisible = matches!(character,
-        '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
-        | '\u{2060}'..='\u{206f}' | '\u{feff}');
-    character.is_control() || is_invisible
+    let is_invisible = matches!(character, '\u{ad}' | '\u{180e}' | '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
+    is_control(character) || is_invisible
 }
 
 #[cfg(test)]

@@ -62,6 +62,9 @@ pub struct Args {
     line_reader: Option<()>,
     #[command(flatten)]
     property_flags: PropertyFlags,
+    /// Whether the program was called by the name of one of Kafka's scripts or classes.
+    #[arg(skip)]
+    pub is_kafka_script: bool,
 }
 
 /// Declares `PropertyFlags`, with one hidden flag for each `field: "property"`. For example,

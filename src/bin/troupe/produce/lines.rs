@@ -1,6 +1,7 @@
 //! Splits the input into lines, in bounded memory and without blocking the runtime.
 
 use std::io::{self, Read};
+use std::ops::Range;
 use std::thread;
 
 use encoding_rs::{Encoding, UTF_8};
@@ -27,6 +28,19 @@ pub struct Lines {
     limit: usize,
     /// Whether the checks of a text file's first line are still to come.
     is_first: bool,
+    blank_end: BlankEnd,
+    /// The empty lines that were read and not returned yet.
+    blank_lines: u64,
+    /// What was read after them: the place of a line in `buffer`, or an error.
+    after_blank_lines: Option<Result<Range<usize>, String>>,
+}
+
+/// What the empty lines at the end of the input are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum BlankEnd {
+    Records,
+    /// They are left out, because editors add them to a text file.
+    Skipped,
 }
 
 /// The lengths of a line and of its ending, in bytes.
@@ -38,31 +52,75 @@ struct Extent {
 
 impl Lines {
     /// Reads on a thread that the exit does not wait for, because a read cannot be cancelled.
-    pub fn of(input: impl Read + Send + 'static, separator: Option<String>, limit: usize) -> Self {
+    pub fn of(
+        input: impl Read + Send + 'static,
+        separator: Option<String>,
+        limit: usize,
+        blank_end: BlankEnd,
+    ) -> Self {
         let (sender, chunks) = mpsc::channel(2);
         thread::spawn(move || read_chunks(input, sender));
 
-        Self { chunks, buffer: Vec::new(), start: 0, separator, limit, is_first: true }
+        Self {
+            chunks,
+            buffer: Vec::new(),
+            start: 0,
+            separator,
+            limit,
+            is_first: true,
+            blank_end,
+            blank_lines: 0,
+            after_blank_lines: None,
+        }
     }
 
     /// Returns the next line without its ending, which the last line may lack.
     pub async fn next(&mut self) -> Result<Option<&[u8]>, String> {
+        // Only what follows an empty line shows whether that is at the end.
+        while self.after_blank_lines.is_none() {
+            match self.read_line().await.transpose() {
+                None => return Ok(None),
+                Some(Ok(line)) if line.is_empty() && self.blank_end == BlankEnd::Skipped => {
+                    self.blank_lines += 1
+                }
+                read => self.after_blank_lines = read,
+            }
+        }
+
+        if self.blank_lines > 0 {
+            self.blank_lines -= 1;
+            return Ok(Some(&[]));
+        }
+        let line = self.after_blank_lines.take().transpose()?;
+        Ok(line.map(|line| &self.buffer[line]))
+    }
+
+    /// How many lines were skipped, once the input has ended.
+    pub fn skipped(&self) -> u64 {
+        self.blank_lines
+    }
+
+    /// Reads a line, and returns its place in the buffer.
+    async fn read_line(&mut self) -> Result<Option<Range<usize>>, String> {
         let extent = self.fill().await?;
         let has_ending = extent.ending > 0;
 
-        let mut line = &self.buffer[self.start..][..extent.line];
-        self.start += extent.line + extent.ending;
+        let mut line = self.start..self.start + extent.line;
+        self.start = line.end + extent.ending;
 
         let is_text_file = self.separator.is_none();
         if is_text_file {
             if self.is_first {
                 self.is_first = false;
-                line = without_byte_order_mark(line)?;
+                let text = without_byte_order_mark(&self.buffer[line.clone()])?;
                 if !has_ending {
-                    check_only_line(line)?;
+                    check_only_line(text)?;
                 }
+                line.start = line.end - text.len();
             }
-            line = line.strip_suffix(b"\r").unwrap_or(line);
+            if self.buffer[line.clone()].ends_with(b"\r") {
+                line.end -= 1;
+            }
         }
 
         let is_end_of_input = !has_ending && line.is_empty();
@@ -156,7 +214,7 @@ mod tests {
         input: impl Read + Send + 'static,
         separator: Option<&str>,
     ) -> Result<Vec<Vec<u8>>, String> {
-        let mut lines = Lines::of(input, separator.map(str::to_owned), 100);
+        let mut lines = Lines::of(input, separator.map(str::to_owned), 100, BlankEnd::Skipped);
         let mut all = Vec::new();
         while let Some(line) = lines.next().await? {
             all.push(line.to_vec());
@@ -169,6 +227,7 @@ mod tests {
         for (input, separator, expected) in [
             (&b"\xef\xbb\xbfa\r\n\nb\rc\nlast"[..], None, &[&b"a"[..], b"", b"b\rc", b"last"][..]),
             (b"", None, &[]),
+            (b"\n\na\n\r\n\n", None, &[b"", b"", b"a"]),
             (b"\xff\0\x01\n", None, &[b"\xff\0\x01"]),
             (b"\xff\xfea\0\r\n", Some("\n"), &[b"\xff\xfea\0\r"]),
             (b"a\rb\r", Some("\r"), &[b"a", b"b"]),

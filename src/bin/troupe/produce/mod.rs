@@ -15,7 +15,7 @@ use kafka_troupe::admin::KafkaAdmin;
 use kafka_troupe::producer::Producer;
 
 pub use args::Args;
-use lines::Lines;
+use lines::{BlankEnd, Lines};
 use sending::End;
 use terminal::Terminal;
 
@@ -37,9 +37,15 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         say!("type one record per line, and end with Ctrl-D");
     }
     let input: Box<dyn Read + Send> = if is_typed { Box::new(Terminal) } else { Box::new(io::stdin()) };
-    let lines = Lines::of(input, format.line_separator.clone(), longest_line);
 
-    let (end, mut tally) = sending::send(&producer, &args, &format, lines, signals).await;
+    let skips_blank_end = format.is_plain_text() && !args.is_kafka_script;
+    let blank_end = if skips_blank_end { BlankEnd::Skipped } else { BlankEnd::Records };
+    let mut lines = Lines::of(input, format.line_separator.clone(), longest_line, blank_end);
+
+    let (end, mut tally) = sending::send(&producer, &args, &format, &mut lines, signals).await;
+    if let End::Complete = end {
+        tally.blank_lines_skipped = lines.skipped();
+    }
 
     let next_line = tally.lines_sent + 1;
     match end {

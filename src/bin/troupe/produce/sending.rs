@@ -41,7 +41,7 @@ pub async fn send(
     producer: &Producer,
     args: &Args,
     format: &Format,
-    lines: Lines,
+    lines: &mut Lines,
     signals: ShutdownSignals,
 ) -> (End, Tally) {
     let stop = &Notify::new();
@@ -74,7 +74,7 @@ async fn send_lines(
     producer: &Producer,
     args: &Args,
     format: &Format,
-    mut lines: Lines,
+    lines: &mut Lines,
     window: &Semaphore,
     sent: mpsc::UnboundedSender<Delivery>,
 ) -> Result<(), Failure> {

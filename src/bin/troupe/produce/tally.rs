@@ -18,6 +18,8 @@ pub struct Tally {
     /// The number of the last line that was sent.
     pub lines_sent: u64,
     pub stored: u64,
+    /// The empty lines at the end of the input.
+    pub blank_lines_skipped: u64,
     lines_not_stored: Vec<u64>,
     lines_in_doubt: Vec<u64>,
     #[serde(skip)]
@@ -47,6 +49,9 @@ impl Tally {
 impl Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "records stored: {}", self.stored)?;
+        if self.blank_lines_skipped > 0 {
+            write!(f, "; blank lines skipped at the end: {}", self.blank_lines_skipped)?;
+        }
 
         for (what, lines) in
             [("not stored", &self.lines_not_stored), ("possibly stored", &self.lines_in_doubt)]

@@ -50,9 +50,71 @@ fn a_partition_is_read_from_named_offsets_with_brokers_from_zookeeper() {
         ["consume", "--zookeeper", &zookeeper, "--topic", name, "--partition", "1", "--no-wait-at-logend"];
     let end = format!("Terminating. Reached the end of partition ({name}, 1) at offset 20");
     for (offset, first) in [("latest-2", 18), ("earliest", 0), ("19", 19), ("latest", 20)] {
-        let mut expected: Vec<_> = (first..20).map(|n| format!("1-{n}")).collect();
-        expected.push(end.clone());
-        assert_eq!(troupe(&[&base[..], &["--offset", offset]].concat()).printed(), expected, "{offset}");
+        let ended = troupe(&[&base[..], &["--offset", offset]].concat());
+        assert_eq!(
+            ended.assert(0, &end).lines,
+            Vec::from_iter((first..20).map(|n| format!("1-{n}"))),
+            "{offset}"
+        );
+    }
+}
+
+#[test]
+fn the_last_records_are_counted_without_markers_and_aborted_records() {
+    let (cluster, name) = (on_4_1_1(), "last-records");
+    cluster.create_topic(name, 1, 1).unwrap();
+
+    let mut java = cluster.java_producer(V4_1_1, &[("transactional.id", name)]).unwrap();
+    for value in ["a", "b", "aborted", "c", "aborted"] {
+        java.begin().unwrap();
+        java.send(name, &JavaRecord { value: Some(value.into()), ..JavaRecord::default() }).unwrap();
+        java.flush().unwrap();
+        if value == "aborted" { java.abort() } else { java.commit().map(drop) }.unwrap();
+    }
+    until("the last marker", || cluster.log_end_offsets(name).unwrap() == [10]);
+
+    let base = format!("consume --bootstrap-server {} --topic {name} --partition 0", cluster.bootstrap());
+    for (count, expected) in [(0, ""), (1, "c"), (2, "b c"), (3, "a b c"), (9, "a b c")] {
+        let printed = troupe_line(&format!("{base} --no-wait-at-logend --offset latest-{count}")).printed();
+        assert_eq!(printed.join(" "), expected);
+    }
+}
+
+#[test]
+fn a_flag_that_its_mode_cannot_follow_is_refused() {
+    let (cluster, name) = (on_1_1_1(), "flags-of-modes");
+    topic(cluster, name);
+    let (brokers, zookeeper) = (cluster.bootstrap(), cluster.zookeeper_connect());
+    let consume = |flags: &str| troupe_line(&format!("consume --topic {name} --from-beginning {flags}"));
+
+    for flag in ["--threads 2", "--consumer-property client.rack=a"] {
+        let flags = format!("--bootstrap-server {brokers} --max-messages 1 {flag}");
+        consume(&flags).assert(2, "needs a member").and_no_output();
+        assert_eq!(
+            consume(&format!("{flags} --consumer-property troupe.coordination=none")).printed().len(),
+            1
+        );
+    }
+
+    let to_end = format!("--zookeeper {zookeeper} --no-wait-at-logend");
+    assert_eq!(consume(&to_end).printed().len(), 40);
+    consume(&format!("{to_end} --group g")).assert(2, "reads without a group").and_no_output();
+}
+
+#[test]
+fn a_terminal_gets_no_control_of_a_record_and_a_pipe_gets_its_bytes() {
+    let (cluster, name, value) = (on_1_1_1(), "controls", "a\u{1b}[2J\u{9b}\u{202e}b");
+    cluster.create_topic(name, 1, 1).unwrap();
+    cluster.produce(name, [value.into()]).unwrap();
+
+    let flags =
+        format!("--bootstrap-server {} --topic {name} --partition 0 --max-messages 1", cluster.bootstrap());
+    assert_eq!(troupe_line(&format!("consume {flags}")).printed(), [value]);
+
+    for format in ["", "--output json"] {
+        let line = format!(r#"exec script -qec '"$TROUPE" consume {flags} {format}' /dev/null </dev/null"#);
+        let screen = Troupe::shell(cluster, &line).end().printed().concat();
+        assert!(screen.contains(r"a\u001b[2J\u009b\u202eb"), "{screen:?}");
     }
 }
 
@@ -181,10 +243,9 @@ fn a_whole_topic_is_read_without_a_group(cluster: &Cluster) {
     // the default start is the log end
     let nothing = troupe(&[&base[..], &["--timeout-ms", "1500"]].concat());
     assert_eq!((nothing.code, nothing.lines.len()), (0, 0), "{nothing:#?}");
-    let both = troupe(&[&base[..], &["--from-beginning", "--no-wait-at-logend"]].concat()).printed();
-    let ends =
-        both.iter().filter(|line| line.starts_with("Terminating. Reached the end of partition (whole, "));
-    assert_eq!((ends.count(), both.len()), (2, 42));
+    let both = troupe(&[&base[..], &["--from-beginning", "--no-wait-at-logend"]].concat());
+    let ends = both.errors.matches("Terminating. Reached the end of partition (whole, ");
+    assert_eq!((ends.count(), both.printed().len()), (2, 40));
 }
 test_on!(a_whole_topic_is_read_without_a_group: on_4_1_1; long on_3_9_1);
 

@@ -82,6 +82,21 @@ fn only_the_groups_letters_are_redriven_and_only_once(cluster: &Cluster) {
 }
 
 #[test]
+fn the_advised_reset_runs_for_a_group_whose_name_needs_quotes() {
+    let (cluster, group, mut random) = (on_3_9_1(), "it's my $billing", fastrand::Rng::with_seed(1));
+    let too_large = Vec::from_iter((0..60_000).map(|_| random.u8(..)));
+    prepare(cluster, "quoted-group", [letter("quoted-group", group, too_large)]);
+
+    let line = format!(
+        "dead-letters redrive --topic quoted-group-dlt --to quoted-group --bootstrap-server {}",
+        cluster.bootstrap()
+    );
+    let redrive = || troupe(&[&words(&line)[..], &["--execute", "--group", group]].concat());
+    redrive().assert(3, "cannot redrive the letter").follow_advice(cluster);
+    redrive().assert(0, "0 of 0");
+}
+
+#[test]
 fn a_rejected_letter_or_a_replaced_log_stops_the_redrive_until_it_is_reset() {
     let (cluster, mut random) = (on_3_9_1(), fastrand::Rng::with_seed(1));
     let values = [vec![1], (0..60_000).map(|_| random.u8(..)).collect()];

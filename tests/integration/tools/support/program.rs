@@ -60,11 +60,14 @@ impl Ended {
         self.said().split('`').skip(1).step_by(2).map(str::to_owned).collect()
     }
 
-    /// Runs the command that stderr suggests last.
+    /// Pastes the command that stderr suggests last into a shell. It gets the brokers only if stderr asks for that.
     #[track_caller]
     pub fn follow_advice(&self, cluster: &Cluster) {
-        let advice = self.advice().pop().unwrap();
-        troupe(&[&words(&advice)[1..], &["--bootstrap-server", &cluster.bootstrap()]].concat()).printed();
+        let mut line = self.advice().pop().unwrap().replacen("troupe", r#"exec "$TROUPE""#, 1);
+        if self.errors.contains("with the same connection flags") {
+            line += &format!(" --bootstrap-server {}", cluster.bootstrap());
+        }
+        Troupe::shell(cluster, &line).end().printed();
     }
 
     /// Runs `troupe` under this Kafka tool's name, with the same arguments.

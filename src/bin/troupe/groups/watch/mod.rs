@@ -31,8 +31,8 @@ use tokio::time::timeout;
 
 use super::snapshot::Snapshot;
 use crate::exit::{Answer, Failure, Outcome};
-use crate::output::Output;
 use crate::output::shown::shown;
+use crate::output::{Output, stdout};
 use crate::servers::Servers;
 use crate::time::now_ms;
 use reading::Reader;
@@ -99,7 +99,7 @@ async fn print(
     for remaining in (0..iterations).rev() {
         let Some(read) = reads.recv().await else { break };
         view.take(read, now_ms());
-        plain::print(&mut io::stdout().lock(), output, group, &view)?;
+        plain::print(&mut stdout(), output, group, &view)?;
 
         match &view.failure {
             Some(failure) if remaining == 0 => return Err(Failure::work(&failure.why)),

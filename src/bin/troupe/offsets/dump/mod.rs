@@ -14,8 +14,8 @@ use kafka_troupe_proto::kafka::offsets_topic::{
 };
 
 use crate::exit::{Answer, Failure, Outcome};
-use crate::output::Output;
 use crate::output::shown::shown;
+use crate::output::{Output, stdout};
 use crate::reading::{Isolation, Purpose, Reading};
 use crate::servers::Servers;
 use row::{DumpedRow, Place};
@@ -135,7 +135,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
 fn report_missing_topic(args: &Args, output: Output) -> Outcome {
     say!("there is no __consumer_offsets: no group has stored anything in Kafka yet");
     if output == Output::Json && !args.follow {
-        writeln!(io::stdout(), "[]")?;
+        writeln!(stdout(), "[]")?;
     }
 
     Ok(if args.group.is_some() { Answer::No } else { Answer::Yes })
@@ -230,10 +230,10 @@ impl Dump<'_> {
     fn print(&mut self, place: Place, is_tombstone: bool, decoded: &OffsetsRecord) -> Result<(), Failure> {
         let Some(line) = self.kinds.line(decoded) else { return Ok(()) };
 
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         match self.output {
             // Names are untrusted input, which must not control a terminal.
-            Output::Table if out.is_terminal() => writeln!(out, "{}", shown(&line))?,
+            Output::Table if io::stdout().is_terminal() => writeln!(out, "{}", shown(&line))?,
             Output::Table | Output::Old(_) => writeln!(out, "{line}")?,
             Output::Json => {
                 let row = serde_json::to_string(&DumpedRow::new(place, is_tombstone, decoded))?;
@@ -254,7 +254,7 @@ impl Dump<'_> {
     fn end(&self) -> Result<(), Failure> {
         if self.output == Output::Json && !self.follow {
             let end_of_array = if self.printed == 0 { "[]" } else { "\n]" };
-            writeln!(io::stdout().lock(), "{end_of_array}")?;
+            writeln!(stdout(), "{end_of_array}")?;
         }
         Ok(())
     }

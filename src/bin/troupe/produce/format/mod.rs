@@ -113,12 +113,19 @@ impl Format {
         Ok(())
     }
 
+    /// Whether the input is plain text, in which no separator or encoding was chosen to keep each byte.
+    pub fn is_plain_text(&self) -> bool {
+        self.line_separator.is_none() && self.is_raw()
+    }
+
+    fn is_raw(&self) -> bool {
+        self.key_encoding == Encoding::Raw && self.value_encoding == Encoding::Raw
+    }
+
     /// The length above which a line cannot hold a record of `record_bytes`.
     pub fn longest_line(&self, record_bytes: usize) -> usize {
-        let is_raw = self.key_encoding == Encoding::Raw && self.value_encoding == Encoding::Raw;
-
         // Hex is the longest encoding, with two digits for each byte.
-        let expansion = if is_raw { 1 } else { 2 };
+        let expansion = if self.is_raw() { 1 } else { 2 };
         record_bytes.saturating_mul(expansion).saturating_add(SEPARATOR_BYTES)
     }
 
