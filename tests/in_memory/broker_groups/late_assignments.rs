@@ -106,6 +106,31 @@ fn no_partition_is_missed_on_its_way_to_an_added_member() {
 }
 
 #[test]
+fn an_added_member_waits_for_a_partition_whose_handover_takes_longer_than_two_heartbeats() {
+    run_in(Group::Consumer, async |cluster| {
+        cluster.create_topic("orders", 2);
+        (0..2).for_each(|partition| produce_to(cluster, partition, &["x"; 5]));
+
+        let (handled, sink) = Recorder::pair();
+        let slow = |seconds| {
+            let sink = sink.clone();
+            topic().streams(2).handle_async(async move |record| {
+                sleep(secs(if record.offset() == 0 { 14 } else { seconds })).await;
+                sink.push(record.offset());
+                anyhow::Ok(())
+            })
+        };
+
+        let member = start(cluster, &[], slow(0)).await;
+        sleep(millis(100)).await;
+        member.subscribe().subscription(slow(5)).spawn().await.unwrap();
+
+        member.caught_up().await.unwrap();
+        assert_eq!(handled.count(), 10);
+    });
+}
+
+#[test]
 fn a_new_member_waits_only_two_heartbeats_for_the_partitions_of_a_dead_one() {
     run_in(Group::Consumer, async |cluster| {
         let subscribe = with_backlog(cluster);

@@ -428,6 +428,24 @@ fn a_record_that_has_taken_the_offset_of_a_dead_letter_gets_its_own() {
 }
 
 #[test]
+fn without_leader_epochs_a_reset_lets_the_new_records_get_their_letters() {
+    on_brokers(async |cluster| {
+        produce(cluster, &["bad"; 3]);
+        let storing = builder(cluster, "a", &[EXACTLY_ONCE, EARLIEST]).stores_offsets();
+        let failing = topic()
+            .on_failure(super::lettering())
+            .handle_async(async |_| -> anyhow::Result<()> { anyhow::bail!("a bad record") });
+        let _member = storing.subscription(failing).start().await.unwrap();
+        sleep(secs(20)).await;
+
+        cluster.brokers().truncate(&orders(0), 0);
+        produce(cluster, &["other"]);
+        sleep(secs(60)).await;
+        assert_eq!(letters(cluster), [0, 1, 2, 0]);
+    });
+}
+
+#[test]
 fn a_total_counts_as_the_output_of_its_whole_batch() {
     on_brokers(async |cluster| {
         produce_batch(cluster, &["x"; 10]);

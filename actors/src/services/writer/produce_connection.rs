@@ -124,7 +124,8 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
             Some(&bytes) if error.problem.is_hang_up() && RequestLimit::DEFAULT.is_exceeded_by(bytes) => {
                 format!(
                     "{error}; a record of {bytes} bytes may exceed the broker's socket.request.max.bytes; \
-                     raise that, or set troupe.output.record.max.bytes=1000000 to fail such a record alone"
+                     raise that, or set troupe.output.record.max.bytes=1000000 to fail such a record alone, \
+                     unless it is a dead letter"
                 )
             }
             _ => error.to_string(),

@@ -143,7 +143,7 @@ impl Letter {
                 if claim.gate.has_ended() {
                     return tracing::error!(
                         %error,
-                        "a letter is lost, because its record was committed before it failed"
+                        "a letter is lost unless its record is replayed, because that is committed already"
                     );
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;

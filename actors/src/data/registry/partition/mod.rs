@@ -393,6 +393,11 @@ impl OwnedPartition {
             !self.commits.incarnation.is_outdated() && (0..offset).contains(&self.positions.fetched());
         let failures = if is_after_retention { OldFailures::Keep } else { OldFailures::Forget };
 
+        // After a truncation, these offsets hold other records, which no leader epoch may tell apart.
+        if failures == OldFailures::Forget {
+            self.start.letters.forget_from(offset);
+        }
+
         self.move_to(incarnation, offset, failures);
     }
 

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use futures_util::future::try_join_all;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::Coordination;
@@ -59,6 +60,15 @@ pub(super) async fn until_assigned(member: &ConsumerHandle) -> Result<(), CatchU
         let pause = (began.elapsed() / 4).clamp(POLL_INTERVAL, LONGEST_PAUSE);
         with_runtime(async { sleep(pause).await }).await;
     }
+}
+
+/// Waits until the members of one process have revoked what they hand over to each other. A member reaches
+/// its group's epoch only after that, so none is then mistaken for a dead one.
+pub(super) async fn until_revoked_among(members: &[ConsumerHandle]) -> Result<(), CatchUpError> {
+    if members.len() > 1 {
+        try_join_all(members.iter().map(until_assigned)).await?;
+    }
+    Ok(())
 }
 
 /// What one wait has seen so far.
@@ -168,7 +178,8 @@ async fn standing_under_kip848(
         return Err(NOT_ASSIGNED.to_owned());
     }
 
-    // An owner that has not been told within two heartbeats is probably dead, and keeps its partitions.
+    // An owner that has not revoked a partition within two heartbeats may be dead. The description cannot
+    // tell that from a slow one.
     let others = group.members.iter().filter(|member| member.member != identity.member_id);
     let kept: BTreeSet<_> = others.flat_map(|member| &member.partitions).collect_tree();
     let is_coming = |partition: &&TopicPartition| {

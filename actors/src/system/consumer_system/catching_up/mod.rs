@@ -35,7 +35,7 @@ use crate::base::tasks::with_runtime;
 use crate::services::log_ends::Requests;
 pub(crate) use goal::{Goal, POLL_INTERVAL, Wait};
 pub use job::Job;
-use late_assignment::until_assigned;
+use late_assignment::{until_assigned, until_revoked_among};
 pub(crate) use scope::Scope;
 
 /// The interval between the log lines of a long wait.
@@ -138,6 +138,8 @@ impl ConsumerHandle {
     /// [`CatchUpError::Ended`].
     pub async fn caught_up(&self) -> Result<(), CatchUpError> {
         let members = self.with_added();
+        until_revoked_among(&members).await?;
+
         let waits = members.iter().map(Self::reach_subscribed);
 
         try_join_all(waits).await?;
@@ -157,7 +159,9 @@ impl ConsumerHandle {
             outcome => return outcome,
         }
 
-        try_join_all(self.with_added().iter().map(until_assigned)).await?;
+        let members = self.with_added();
+        until_revoked_among(&members).await?;
+        try_join_all(members.iter().map(until_assigned)).await?;
         self.reach_on_owner(&partition).await
     }
 

@@ -139,7 +139,7 @@ pub(super) struct Member {
     /// What the member may consume now. No other member has these partitions as assigned or revoking.
     pub(super) assigned: Partitions,
     /// What the member must give up, and has not yet reported as given up.
-    revoking: Partitions,
+    pub(super) revoking: Partitions,
     /// When the session expires. `None` until a heartbeat of the member is accepted.
     session_end: Option<Instant>,
     /// When the pending revocation exceeds the rebalance timeout.

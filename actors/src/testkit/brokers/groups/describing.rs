@@ -72,7 +72,7 @@ impl Groups {
                 .with_client_id(member.sender.client_id.clone())
                 .with_client_host(text(CLIENT_HOST))
                 .with_subscribed_topic_names(subscribed.collect())
-                .with_assignment(assignment(&member.assigned, topics))
+                .with_assignment(assignment(&(&member.assigned | &member.revoking), topics))
                 .with_target_assignment(assignment(&member.target, topics))
         });
 
