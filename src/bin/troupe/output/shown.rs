@@ -10,7 +10,10 @@ pub fn shown(text: &str) -> Cow<'_, str> {
 }
 
 fn needs_escape(character: char) -> bool {
-    let is_invisible = matches!(character, '\u{ad}' | '\u{180e}' | '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
+    let is_invisible = matches!(
+        character,
+        '\u{ad}' | '\u{180e}' | '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
+    );
     is_control(character) || is_invisible
 }
 

@@ -40,7 +40,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 const COOPERATIVE_ASSIGNOR: &str = "cooperative-sticky";
 const NOT_ASSIGNED: &str = "the group coordinator has not sent the member's assignment yet";
 
-/// Waits until the member has the assignment that its group has now, and the partitions that are on their way.
+/// Waits until the member has the assignment that its group has now, and the partitions on their way to it.
 pub(super) async fn until_assigned(member: &ConsumerHandle) -> Result<(), CatchUpError> {
     if member.config.coordination != Coordination::Kafka {
         return Ok(());
@@ -65,9 +65,13 @@ pub(super) async fn until_assigned(member: &ConsumerHandle) -> Result<(), CatchU
 /// Waits until the members of one process have revoked what they hand over to each other. A member reaches
 /// its group's epoch only after that, so none is then mistaken for a dead one.
 pub(super) async fn until_revoked_among(members: &[ConsumerHandle]) -> Result<(), CatchUpError> {
-    if members.len() > 1 {
-        try_join_all(members.iter().map(until_assigned)).await?;
+    if members.len() == 1 {
+        return Ok(());
     }
+
+    // Only after the first round has every member joined, so that the group's epoch includes them all.
+    try_join_all(members.iter().map(until_assigned)).await?;
+    try_join_all(members.iter().map(until_assigned)).await?;
     Ok(())
 }
 
