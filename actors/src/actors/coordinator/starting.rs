@@ -271,8 +271,7 @@ impl Core {
         self.recall_recreation(&mut claim, &decided);
         claim.start.note_output_before(ready.notes.output_end.or(position.offset).unwrap_or(0));
         if decided.origin == Origin::Stored {
-            claim.problems.inherit_sighting(ready.notes.sighting);
-            claim.start.letters.inherit(ready.notes.letters.clone());
+            claim.inherit_notes(&ready.notes);
         }
         if self.parts.listener.is_some() {
             claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for its start offset"));

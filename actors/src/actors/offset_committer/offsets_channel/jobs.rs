@@ -123,7 +123,7 @@ impl Commit {
             return notes;
         }
 
-        let sighting = claim.problems.sighting().filter(|sighting| sighting.end > *offset);
+        let sighting = claim.sighting_from(*offset);
         let letters = match self.purpose {
             Purpose::Commit => claim.letters_with_cut(*offset),
             _ => claim.start.letters.all(),

@@ -363,11 +363,11 @@ impl Problems {
     }
 
     /// See [`Delayed::sighting`].
-    pub(crate) fn sighting(&self) -> Option<Sighting> {
+    pub(super) fn sighting(&self) -> Option<Sighting> {
         lock(&self.details.get()?.delayed).sighting
     }
 
-    pub(crate) fn inherit_sighting(&self, sighting: Option<Sighting>) {
+    pub(super) fn inherit_sighting(&self, sighting: Option<Sighting>) {
         if sighting.is_some() {
             self.delayed().sighting = sighting;
         }
