@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use troupe_stories::number;
 use troupe_ways::Group;
 
-use crate::harness::{Recipe, Scene, TOPIC, assert_at_least_once, recipe};
+use crate::harness::{Recipe, Scene, TOPIC, assert_at_least_once, recipe, some_orders};
 
 const DELAY: Duration = Duration::from_secs(20);
 const ORDERS: u64 = 30;
@@ -43,7 +43,12 @@ fn delayed(group: Group) -> Simulation {
             written_at
         };
 
-        scene.send();
+        // The story's own inputs are backdated. Without stamps, they would release the orders before them.
+        if group.is_broker_group() {
+            scene.send();
+        } else {
+            scene.run.inputs(TOPIC, some_orders().into_iter().map(|order| order.timestamp(-1)));
+        }
         let (written_at, _) = tokio::join!(produce, scene.run.settle());
         scene.run.finish().await;
 
