@@ -75,7 +75,7 @@ mod tests {
             writer.push(&NewRecord { timestamp: hour * HOUR, ..NewRecord::default() });
         }
 
-        let mut batches = RecordBatches::new(writer.finish().unwrap().into(), from, Default::default());
+        let mut batches = RecordBatches::new(writer.finish().unwrap(), from, Default::default());
         batches.next_batch(&mut Default::default()).unwrap().unwrap()
     }
 

@@ -81,7 +81,7 @@ impl Lines {
             match self.read_line().await.transpose() {
                 None => return Ok(None),
                 Some(Ok(line)) if line.is_empty() && self.blank_end == BlankEnd::Skipped => {
-                    self.blank_lines += 1
+                    self.blank_lines += 1;
                 }
                 read => self.after_blank_lines = read,
             }

@@ -119,7 +119,7 @@ fn records_that_a_compacted_topic_rejects_fail_none_of_their_neighbours() {
     let producer =
         Producer::start(ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap())).wait().unwrap();
 
-    let has_key = |number: usize| number % 10 != 0;
+    let has_key = |number: usize| !number.is_multiple_of(10);
     let failed = async {
         let mut deliveries = Vec::new();
         for number in 0..5_000 {
