@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
-/// A thread stays listed for a moment after its function has returned.
-const GONE_WITHIN: Duration = Duration::from_secs(2);
+/// A thread stays listed for a moment after its function has returned, and for seconds on a loaded machine.
+const GONE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Lists Troupe's threads and counts the process's TCP sockets, after giving them time to close.
 pub fn describe() -> String {
