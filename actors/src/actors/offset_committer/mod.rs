@@ -8,7 +8,8 @@
 //! brokers coordinate the group, and otherwise only the lease does. Offsets that could expire are
 //! rewritten (`refreshing.rs`), unless automatic commits run at least once a minute. They are also rewritten
 //! to renew the lease of a member of a broker group, and to *tag* the offsets of a bridge, which marks them
-//! as a bridge's in their metadata.
+//! as a bridge's in their metadata. A claim's offset is rewritten at once when its stamp has new notes: when
+//! a delayed record without a usable timestamp was first seen, or which records of a replay have letters.
 //!
 //! - *Mailbox*: requests [`ReadPosition`], `ReadStores`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
 //!   [`CommitSeek`], `ProveMembership`, `RefreshOffsets`, `TagOffsets`, `SetBrokers`, [`Describe`],
