@@ -20,6 +20,25 @@ fn a_start_that_is_dropped_leaves_no_member_behind() {
 }
 
 #[test]
+fn a_shutdown_is_complete_at_any_moment_of_the_start() {
+    for kind in groups() {
+        for delay in (0..30).map(|step| millis(50 * step)) {
+            run_in(kind, async |cluster| {
+                if matches!(kind, Group::ZooKeeper | Group::Bridge) {
+                    cluster.zookeeper().set_pace(Arc::new(|| millis(40)));
+                }
+                let subscribed = topic().handle(recording().1);
+                let member = builder(cluster, "a", &[]).subscription(subscribed).spawn().await.unwrap();
+                sleep(delay).await;
+
+                let outcome = member.shutdown().await;
+                assert!(outcome.is_complete(), "after {delay:?}: {outcome:?}");
+            });
+        }
+    }
+}
+
+#[test]
 fn a_member_logs_the_warnings_that_build_could_not_return() {
     run(async |cluster| {
         let (log, _capturing) = Log::begin();

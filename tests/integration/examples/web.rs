@@ -99,8 +99,10 @@ fn actors_has_the_right_totals_after_panics_a_kill_and_a_sigterm_during_a_call()
     let ledger = start();
     ledger.wait_for_total("alice", 825);
 
-    let status = get(&ledger.server, "/troupe/status").body;
-    assert!(status.contains("sales-0 has failed at offset") && !status.contains("carol"), "{status}");
+    // the handler does not wait for its dead letters
+    let has_letter = |status: &String| status.contains("sales-0 has failed at offset");
+    let status = until_value("a dead letter", || get(&ledger.server, "/troupe/status").body, has_letter);
+    assert!(!status.contains("carol"), "{status}");
     let metrics = get(&ledger.server, "/troupe/metrics").body;
     let is_counted =
         |line: &str| line.starts_with("troupe_shared_actor_restarts_total") && line.ends_with("} 4");

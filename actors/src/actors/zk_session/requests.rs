@@ -260,7 +260,13 @@ impl Handler<Shutdown> for ZkSession {
 
         Box::pin(async move {
             let is_closed = match live {
-                Some(live) => close(&live, was_connected).await,
+                Some(live) if ever_connected => close(&live, was_connected).await,
+                // The first session gets nodes only after its first heartbeat was answered.
+                Some(live) => {
+                    let _ = timeout(CLOSE_TIMEOUT, live.client.close()).await;
+                    live.client.end();
+                    true
+                }
                 // Without a current client, an abandoned session may still be alive on the server.
                 None => !ever_connected,
             };
