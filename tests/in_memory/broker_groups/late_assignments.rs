@@ -106,40 +106,44 @@ fn no_partition_is_missed_on_its_way_to_an_added_member() {
 }
 
 #[test]
-fn an_added_member_waits_for_a_partition_whose_handover_takes_longer_than_two_heartbeats() {
-    run_in(Group::Consumer, async |cluster| {
-        cluster.create_topic("orders", 2);
-        (0..2).for_each(|partition| produce_to(cluster, partition, &["x"; 5]));
+fn a_new_member_waits_for_a_partition_whose_handover_takes_longer_than_two_heartbeats() {
+    for is_added in [true, false] {
+        run_in(Group::Consumer, async |cluster| {
+            cluster.create_topic("orders", 2);
+            (0..2).for_each(|partition| produce_to(cluster, partition, &["x"; 5]));
 
-        let (handled, sink) = Recorder::pair();
-        let slow = |seconds| {
-            let sink = sink.clone();
-            topic().streams(2).handle_async(async move |record| {
-                sleep(secs(if record.offset() == 0 { 14 } else { seconds })).await;
-                sink.push(record.offset());
-                anyhow::Ok(())
-            })
-        };
+            let (handled, sink) = Recorder::pair();
+            let slow = |seconds| {
+                let sink = sink.clone();
+                topic().streams(2).handle_async(async move |record| {
+                    sleep(secs(if record.offset() == 0 { 14 } else { seconds })).await;
+                    sink.push(record.offset());
+                    anyhow::Ok(())
+                })
+            };
 
-        let member = start(cluster, &[], slow(0)).await;
-        sleep(millis(100)).await;
-        member.subscribe().subscription(slow(5)).spawn().await.unwrap();
+            let first = start(cluster, &[], slow(0)).await;
+            sleep(millis(100)).await;
+            let second = if is_added { first.subscribe() } else { builder(cluster, "other", &[]) };
+            let second = second.subscription(slow(5)).spawn().await.unwrap();
 
-        member.caught_up().await.unwrap();
-        assert_eq!(handled.count(), 10);
-    });
+            if is_added { first.caught_up().await } else { second.caught_up().await }.unwrap();
+            assert_eq!(handled.count(), 10, "added: {is_added}");
+        });
+    }
 }
 
 #[test]
-fn a_new_member_waits_only_two_heartbeats_for_the_partitions_of_a_dead_one() {
+fn a_new_member_waits_for_the_partitions_of_a_dead_one_until_its_session_ends() {
     run_in(Group::Consumer, async |cluster| {
-        let subscribe = with_backlog(cluster);
+        let (subscribe, handled) = (with_backlog(cluster), Recorder::default());
         let dead = start(cluster, &[], subscribe(&Recorder::default())).await;
         sleep(secs(3)).await;
         cluster.kill(&dead).await;
 
-        let new = builder(cluster, "new", &[]).subscription(topic().pull()).spawn().await.unwrap();
-        timeout(secs(15), new.caught_up()).await.unwrap().unwrap();
+        let new = builder(cluster, "new", &[]).subscription(subscribe(&handled)).spawn().await.unwrap();
+        timeout(secs(150), new.caught_up()).await.unwrap().unwrap();
+        assert!(handled.count() >= 40, "{}", handled.count());
     });
 }
 

@@ -7,14 +7,14 @@
 //! * **A handover.** Under KIP-848 and `cooperative-sticky`, a new member gets a partition only after its
 //!   owner has revoked it.
 //!
-//! The state `Stable` is no help, because a dead member keeps a group from reaching it.
+//! The state `Stable` is no help, because a dead member keeps a group from reaching it, even if it has
+//! no partition that is meant for this member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use futures_util::future::try_join_all;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::Coordination;
@@ -62,24 +62,11 @@ pub(super) async fn until_assigned(member: &ConsumerHandle) -> Result<(), CatchU
     }
 }
 
-/// Waits until the members of one process have revoked what they hand over to each other. A member reaches
-/// its group's epoch only after that, so none is then mistaken for a dead one.
-pub(super) async fn until_revoked_among(members: &[ConsumerHandle]) -> Result<(), CatchUpError> {
-    if members.len() == 1 {
-        return Ok(());
-    }
-
-    // Only after the first round has every member joined, so that the group's epoch includes them all.
-    try_join_all(members.iter().map(until_assigned)).await?;
-    try_join_all(members.iter().map(until_assigned)).await?;
-    Ok(())
-}
-
 /// What one wait has seen so far.
 struct Progress {
     /// The first group epoch. If later ones counted, a group that keeps changing would never end the wait.
     awaited_epoch: i32,
-    /// When the member had reached that epoch.
+    /// Since when the member has had that epoch, and no other member has kept a partition of its assignment.
     assigned_at: Option<Instant>,
 }
 
@@ -89,6 +76,12 @@ impl Progress {
         self.awaited_epoch = self.awaited_epoch.min(standing.group_epoch);
         if standing.member_epoch < self.awaited_epoch {
             return Err(NOT_ASSIGNED.to_owned());
+        }
+
+        // Whether that member is slow or dead, the coordinator ends its hold on the partition in time.
+        if let Some(partition) = &standing.kept_by_other {
+            self.assigned_at = None;
+            return Err(format!("another member has not handed over {partition} yet"));
         }
 
         let assigned_at = *self.assigned_at.get_or_insert_with(Instant::now);
@@ -107,6 +100,8 @@ struct Standing {
     member_epoch: i32,
     /// An epoch that includes the member's subscription.
     group_epoch: i32,
+    /// Under KIP-848, a partition of the member's assignment that its last owner has not revoked.
+    kept_by_other: Option<TopicPartition>,
     handover: Option<Handover>,
 }
 
@@ -182,19 +177,17 @@ async fn standing_under_kip848(
         return Err(NOT_ASSIGNED.to_owned());
     }
 
-    // An owner that has not revoked a partition within two heartbeats may be dead. The description cannot
-    // tell that from a slow one.
     let others = group.members.iter().filter(|member| member.member != identity.member_id);
-    let kept: BTreeSet<_> = others.flat_map(|member| &member.partitions).collect_tree();
-    let is_coming = |partition: &&TopicPartition| {
-        let is_kept = membership.has_old_subscription && kept.contains(partition);
-        !is_kept && !membership.granted.contains(partition)
-    };
-
+    let of_others: BTreeSet<_> = others.flat_map(|member| &member.partitions).collect_tree();
+    let mut coming = described.target.iter().filter(|partition| !membership.granted.contains(partition));
     let limit = identity.session_timeout;
-    let handover =
-        described.target.iter().find(is_coming).cloned().map(|partition| Handover { partition, limit });
-    Ok(Standing { member_epoch: identity.generation, group_epoch: group.epoch, handover })
+
+    Ok(Standing {
+        member_epoch: identity.generation,
+        group_epoch: group.epoch,
+        kept_by_other: coming.clone().find(|partition| of_others.contains(partition)).cloned(),
+        handover: coming.next().cloned().map(|partition| Handover { partition, limit }),
+    })
 }
 
 /// Returns `None` if the coordinator refuses, as when an ACL hides a topic of another member.

@@ -35,7 +35,7 @@ use crate::base::tasks::with_runtime;
 use crate::services::log_ends::Requests;
 pub(crate) use goal::{Goal, POLL_INTERVAL, Wait};
 pub use job::Job;
-use late_assignment::{until_assigned, until_revoked_among};
+use late_assignment::until_assigned;
 pub(crate) use scope::Scope;
 
 /// The interval between the log lines of a long wait.
@@ -129,7 +129,7 @@ impl ConsumerHandle {
     ///
     /// The wait outlasts the first join, rebalances, pauses and outages, so wrap it in a timeout if you need
     /// a limit. With `read_committed` it also outlasts the transactions that are open now. Other members'
-    /// partitions do not count, and after a crash those include the partitions of the dead process. To finish
+    /// partitions do not count, and after a crash those include the dead process's own share. To finish
     /// a topic, use [`job`](Self::job) instead.
     ///
     /// # Errors
@@ -138,8 +138,6 @@ impl ConsumerHandle {
     /// [`CatchUpError::Ended`].
     pub async fn caught_up(&self) -> Result<(), CatchUpError> {
         let members = self.with_added();
-        until_revoked_among(&members).await?;
-
         let waits = members.iter().map(Self::reach_subscribed);
 
         try_join_all(waits).await?;
@@ -160,7 +158,6 @@ impl ConsumerHandle {
         }
 
         let members = self.with_added();
-        until_revoked_among(&members).await?;
         try_join_all(members.iter().map(until_assigned)).await?;
         self.reach_on_owner(&partition).await
     }
