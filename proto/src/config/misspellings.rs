@@ -3,7 +3,7 @@
 //! With only a warning, `troupe.exactly.onse=true` would run without exactly once. Other unknown keys remain
 //! warnings, because files and environments also hold the settings of other programs.
 
-use super::nearest::normalised;
+use super::nearest::nearest_within;
 use super::property::{is_key_of_any_client, keys};
 use super::{ConfigError, ConsumerConfigBuilder, PropertyNotice};
 
@@ -41,11 +41,5 @@ impl ConsumerConfigBuilder {
 /// The nearest known key with a dot, if it is within [`MAX_EDITS`]. A short word such as `debug` is near too
 /// many others.
 fn meant_key(typed: &str) -> Option<&'static str> {
-    let typed = normalised(typed);
-
-    let dotted = keys().filter(|key: &&'static str| key.contains('.'));
-    let distances = dotted.map(|key| (strsim::osa_distance(&typed, &normalised(key)), key));
-    let (edits, key) = distances.min()?;
-
-    (edits <= MAX_EDITS).then_some(key)
+    nearest_within(MAX_EDITS, typed, keys().filter(|key| key.contains('.')))
 }

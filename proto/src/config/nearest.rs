@@ -10,14 +10,36 @@ const FRAMEWORK_PREFIXES: [&str; 4] = ["spring.", "kafka.", "consumer.", "proper
 
 /// The name with the smallest edit distance from `typed`, if it is close enough for a typing mistake.
 pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let max_edits = (normalised(typed).len() / BYTES_PER_EDIT).clamp(1, MAX_EDITS);
+    nearest_within(max_edits, typed, names)
+}
+
+/// The name with the smallest edit distance from `typed`, if that is at most `max_edits`. Swapping two
+/// neighbours is one edit.
+pub(super) fn nearest_within<'a>(
+    max_edits: usize,
+    typed: &str,
+    names: impl Iterator<Item = &'a str>,
+) -> Option<&'a str> {
     let typed = normalised(typed);
-    let max_edits = (typed.len() / BYTES_PER_EDIT).clamp(1, MAX_EDITS);
+    let length = typed.chars().count();
+    let letters = letters_of(&typed);
 
-    let of_similar_length = names.filter(|name| name.len().abs_diff(typed.chars().count()) <= max_edits);
-    let distances = of_similar_length.map(|name| (strsim::levenshtein(&typed, &normalised(name)), name));
+    // A file may have 10,000 unknown keys, so two cheap bounds spare most pairs the distance. An edit changes
+    // the length by at most one, and adds and removes at most one letter.
+    let candidates = names
+        .filter(|name| name.len().abs_diff(length) <= max_edits)
+        .filter(|name| (letters_of(name) ^ letters).count_ones() as usize <= 2 * max_edits);
+
+    let distances = candidates.map(|name| (strsim::osa_distance(&typed, &normalised(name)), name));
     let (_, name) = distances.filter(|(distance, _)| *distance <= max_edits).min()?;
-
     Some(name)
+}
+
+/// One bit for each ASCII letter that occurs an odd number of times in `name`, in any letter case.
+fn letters_of(name: &str) -> u32 {
+    let letters = name.bytes().filter(u8::is_ascii_alphabetic);
+    letters.fold(0, |bits, letter| bits ^ 1 << (letter.to_ascii_lowercase() - b'a'))
 }
 
 /// Normalises letter case and word separators, so that `GROUP_ID` becomes `group.id`.

@@ -21,7 +21,7 @@ mod tokens;
 
 pub use file::File;
 #[cfg(feature = "protobuf-json")]
-pub use json::Catalog;
+pub use json::{Catalog, files_of_set};
 pub use text::is_map_entry;
 
 #[cfg(test)]

@@ -5,12 +5,14 @@
 
 mod built_in;
 mod catalog;
+mod descriptor_set;
 mod imports;
 mod printer;
 mod scalar;
 mod wire;
 
 pub use catalog::Catalog;
+pub use descriptor_set::files_of_set;
 
 #[cfg(test)]
 mod tests;

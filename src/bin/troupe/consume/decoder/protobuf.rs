@@ -5,9 +5,7 @@ use std::sync::Arc;
 use kafka_troupe::files::{self, FileKind};
 use kafka_troupe_actors::decoder::{protobuf_payload, protobuf_without_indexes};
 use kafka_troupe_proto::input::excerpt;
-use kafka_troupe_proto::protobuf::{Catalog, File};
-use prost::Message;
-use prost_types::FileDescriptorSet;
+use kafka_troupe_proto::protobuf::{Catalog, files_of_set};
 
 /// The most names that an error lists.
 const MAX_LISTED: usize = 200;
@@ -33,11 +31,8 @@ impl Protobuf {
             .ok_or_else(|| format!("protobuf:{schema}: must be protobuf:FILE#package.Message"))?;
 
         let bytes = files::read(file, FileKind::DescriptorSet).map_err(|error| error.to_string())?;
-        let set = FileDescriptorSet::decode(bytes.as_slice()).map_err(|error| {
-            format!("{file}: not a descriptor set (protoc --include_imports --descriptor_set_out): {error}")
-        })?;
+        let types = Catalog::new(files_of_set(&bytes).map_err(|why| format!("{file}: {why}"))?);
 
-        let types = Catalog::new(set.file.into_iter().map(File::from));
         if !types.has_message(message) {
             let known: Vec<String> = types.message_names().take(MAX_LISTED).collect();
             return Err(format!(
