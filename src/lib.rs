@@ -114,7 +114,8 @@ pub use kafka_troupe_actors::rebalance_listener::AssignedPartitions;
 pub use kafka_troupe_actors::{
     Attach, ConsumerHandle, ConsumerSystem, Flush, Gathered, HandlerError, HandlerResult, Header, MarkError,
     Offsets, Output, PartitionClaim, Receipt, Record, RecordBatch, RecordId, SharedActor, ShutdownOutcome,
-    StreamRuntime, Subscription, Table, TableBuilder, TimestampType, on_runtime, on_runtime_cloned,
+    SkipOutcome, StreamRuntime, Subscription, Table, TableBuilder, TimestampType, on_runtime,
+    on_runtime_cloned,
 };
 pub use kafka_troupe_proto::config::ConsumerConfig;
 pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;

@@ -77,7 +77,9 @@ pub use system::consumer_system;
 pub use broker_connection::ConnectOptions;
 #[doc(hidden)]
 pub use broker_connection::Transport;
-pub use consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, ShutdownOutcome, StartError};
+pub use consumer_system::{
+    ConsumerHandle, ConsumerSystem, Offsets, ShutdownOutcome, SkipOutcome, StartError,
+};
 pub use data::record::{
     ConsumeError, Gathered, HandlerError, HandlerResult, Header, MarkError, MarkedError, Record, RecordId,
     TimestampType,

@@ -83,6 +83,9 @@ impl Section {
 const OWN_RESULT: &str = "if this is the result of one record, write it with output.emit(&record, ..), so \
                           that rejected_output applies";
 
+const RETRY: &str = "once the cause is repaired, use Retry in the dashboard, or call resume";
+const AWAIT_RETRY: &str = "once the cause is repaired, the next retry continues";
+
 /// Tells an operator how to end the wait of a held record.
 fn held_advice(topic: &str, partition: i32, offset: i64) -> String {
     format!(
@@ -109,7 +112,9 @@ impl Fault {
         }
 
         let advice = match self.kind {
-            RecordFailed | RecordRetried | OutputRejected | LetterRejected => return advice_at(skip_advice),
+            RecordFailed => return Some(format!("{RETRY}; {}", advice_at(skip_advice)?)),
+            RecordRetried => return Some(format!("{AWAIT_RETRY}; {}", advice_at(skip_advice)?)),
+            OutputRejected | LetterRejected => return advice_at(skip_advice),
             RecordHeld => return advice_at(held_advice),
             TotalRejected => return Some(format!("{OWN_RESULT}; otherwise {}", advice_at(discard_advice)?)),
             StreamStopped => "to continue, resume the partition",

@@ -278,11 +278,11 @@ pub fn times(count: impl Into<u64>) -> String {
     }
 }
 
-/// Tells an operator how to give up one record.
-#[doc(hidden)]
-pub fn skip_advice(topic: &str, partition: i32, offset: i64) -> String {
+/// Tells an operator how to give up one record, beginning with the way that loses least.
+fn skip_advice(topic: &str, partition: i32, offset: i64) -> String {
     format!(
-        "to give up this record, use Skip in the dashboard, or call skip({topic:?}, {partition}, {offset})"
+        "to give up this record, use Dead-letter in the dashboard, which keeps a copy; to drop it, use Skip \
+         there, or call skip({topic:?}, {partition}, {offset})"
     )
 }
 

@@ -14,7 +14,7 @@ use super::Dashboard;
 use super::response::{Response, error, json};
 use super::routes::Request;
 use crate::config::Coordination;
-use crate::{ConsumerHandle, TopicPartition};
+use crate::{ConsumerHandle, SkipOutcome, TopicPartition};
 use passing_on::pass_on;
 
 /// How long to wait for the group view that names a partition's owner.
@@ -172,7 +172,7 @@ impl Operation {
         let member = member_for(dashboard, query, &partition).await?;
 
         let outcome = match action {
-            Some(action) => member.act(partition, action).await.map(|()| json!({ "done": action.name() })),
+            Some(action) => member.act(partition, action).await.map(|outcome| describe_done(action, outcome)),
             None => member.blocking_record(partition, query.required_offset()?).await.map(preview::describe),
         };
 
@@ -187,6 +187,15 @@ impl Operation {
             error => Refusal::Final(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         })
     }
+}
+
+/// The response to an action that has taken effect.
+fn describe_done(action: Action, outcome: SkipOutcome) -> Value {
+    let mut body = json!({ "done": action.name() });
+    if outcome.call_may_finish {
+        body["call_may_finish"] = true.into();
+    }
+    body
 }
 
 /// The member that owns the partition, or else one that can find its owner.

@@ -43,7 +43,7 @@ fn assert_stops_at_the_limit(way: Way, subscribe: &dyn Fn(Subscription) -> Subsc
                 assert_mentions(&halt.why, &["is bad", "at most 3 of 20 records"]);
                 // the message advises a retry, which an operator or the application can make
                 match offset {
-                    63 => member.act(orders(0), Click::Retry(halt.offset)).await.unwrap(),
+                    63 => _ = member.act(orders(0), Click::Retry(halt.offset)).await.unwrap(),
                     66 => member.resume([orders(0)]).await.unwrap(),
                     _ => {}
                 }

@@ -5,6 +5,7 @@ mod blame;
 mod copied_letters;
 mod dead_letters;
 mod doubt;
+mod hung_calls;
 mod letter_writer;
 mod limits;
 mod outages;

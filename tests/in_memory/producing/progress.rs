@@ -88,7 +88,7 @@ fn assert_loses_one_record(way: Way, subscribe: &dyn Fn(Output) -> Subscribed) {
             assert_mentions(&problems(&member).await, &[r#"skip("orders", 0, 10)"#]);
             match seeks {
                 true => timeout(secs(2), member.seek("orders", 0, 11)).await.unwrap().unwrap(),
-                false => timeout(secs(2), member.skip("orders", 0, 10)).await.unwrap().unwrap(),
+                false => _ = timeout(secs(2), member.skip("orders", 0, 10)).await.unwrap().unwrap(),
             }
             assert!(matches!(member.skip("orders", 0, 10).await, Err(SkipError::NotBlocking { .. })));
             let mut offsets = emitted(cluster).await;

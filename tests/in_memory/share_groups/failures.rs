@@ -21,10 +21,10 @@ fn a_stopped_record_keeps_its_lock_until_an_operator_follows_the_advice() {
             assert_eq!(script.seen.all(), ["bad", "bad", "other"]);
             script.set("bad", Action::Succeed);
             match remedy {
-                "skip" => handle.skip("orders", 0, 0).await.unwrap(),
+                "skip" => _ = handle.skip("orders", 0, 0).await.unwrap(),
                 "resume" => handle.resume([orders(0)]).await.unwrap(),
-                "retry" => handle.act(orders(0), Operation::Retry(0)).await.unwrap(),
-                _ => handle.act(orders(0), Operation::DeadLetter(0)).await.unwrap(),
+                "retry" => _ = handle.act(orders(0), Operation::Retry(0)).await.unwrap(),
+                _ => _ = handle.act(orders(0), Operation::DeadLetter(0)).await.unwrap(),
             }
             let first = if remedy == "skip" { Rejected } else { Accepted };
             assert_eq!(settled(cluster).await, [(first, 1), (Accepted, 1)], "{remedy}");

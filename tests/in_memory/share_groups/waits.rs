@@ -130,7 +130,7 @@ fn a_skip_that_leaves_no_free_place_leaves_the_waiting_jobs_to_other_members() {
 
         let script = Script::on("hung", Action::Block);
         script.set("failing", Action::FailTransiently);
-        let handle = start(cluster, &[], window(2).handle(script.factory())).await;
+        let handle = start(cluster, &[], window(2).send_to(script.clone().start().recipient())).await;
         sleep(secs(40)).await;
         assert_eq!(locked(cluster), 5);
 
@@ -393,14 +393,14 @@ fn calls_wait_while_unstored_output_fills_its_limit_and_continue_when_it_is_stor
 }
 
 #[test]
-fn a_skipped_call_keeps_its_place_and_stays_reported_until_it_ends() {
+fn a_skipped_call_that_cannot_be_cancelled_keeps_its_place_and_stays_reported_until_it_ends() {
     run(async |cluster| {
         let script = Script::on("hung", Action::Block);
         produce(cluster, &["hung", "next"]);
-        let handle = start(cluster, &[], topic().handle(script.factory())).await;
+        let handle = start(cluster, &[], topic().send_to(script.clone().start().recipient())).await;
 
         faults(&handle).await;
-        handle.skip("orders", 0, 0).await.unwrap();
+        assert!(handle.skip("orders", 0, 0).await.unwrap().call_may_finish);
         sleep(secs(60)).await;
         assert_mentions(&faults(&handle).await, &["is stuck", "offset 0"]);
         assert_eq!(script.done.count(), 0);

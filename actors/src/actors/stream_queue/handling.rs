@@ -42,7 +42,7 @@ pub(crate) struct Handling {
     pub(crate) sources: Option<Arc<[Arc<str>]>>,
     /// The time limit of one call.
     pub(crate) timeout: Option<Duration>,
-    /// Dropping a call's future would not end the call, so `timeout` cannot apply.
+    /// Dropping a call's future would not end the call, so neither `timeout` nor a skip can cancel it.
     pub(crate) uncancellable: bool,
     pub(crate) mode: Mode,
     /// Set if the partitions have durable state: the topic that stores it.

@@ -101,7 +101,7 @@ pub use delivery::sequential::Attach;
 pub(crate) use delivery::sequential::records::RecordHost;
 pub(crate) use delivery::sequential::{Addressed, ExistingActor};
 pub(crate) use delivery::supervised::{Supervised, SupervisedRecords};
-pub(crate) use errors::cause::Postponed;
+pub(crate) use errors::cause::{CancelledBySkip, Postponed};
 pub(crate) use errors::failed_record::{Failure, PassedOver};
 pub(crate) use errors::panicking::{Ending, panic_error};
 use failure::known_failures::{FailedWith, KnownFailures};

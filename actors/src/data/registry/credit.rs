@@ -46,6 +46,8 @@ pub struct Credit {
     pub(crate) puller: OnceLock<Puller>,
     /// The stream's handler is an actor of the application, which has ended.
     has_lost_actor: AtomicBool,
+    /// The calls of a claim are cancelled, and the stream's driver has not looked for them yet.
+    has_cancelled_calls: AtomicBool,
     /// With transactions: limits the batches and the deferred output, so that they fit a transaction.
     pub(crate) unit_limit: UnitLimit,
     /// Fetchers that found no room, and wait for [`CreditGranted`].
@@ -78,6 +80,7 @@ impl Credit {
             open_records: AtomicUsize::new(0),
             puller: OnceLock::new(),
             has_lost_actor: AtomicBool::new(false),
+            has_cancelled_calls: AtomicBool::new(false),
             unit_limit: UnitLimit::default(),
             waiting: Mutex::default(),
             queue_meter: ActorMeter::default(),
@@ -98,6 +101,17 @@ impl Credit {
     /// Notes that the stream has a running actor. Returns whether it had lost its actor.
     pub(crate) fn actor_replaced(&self) -> bool {
         self.has_lost_actor.swap(false, SeqCst)
+    }
+
+    pub(super) fn note_cancelled_calls(&self) {
+        self.has_cancelled_calls.store(true, SeqCst);
+    }
+
+    /// Whether the calls of any claim were cancelled since this was last asked.
+    #[inline]
+    pub(crate) fn take_cancelled_calls(&self) -> bool {
+        // The load spares each poll of a driver a write.
+        self.has_cancelled_calls.load(SeqCst) && self.has_cancelled_calls.swap(false, SeqCst)
     }
 
     /// Replaces what a claim is `charged` with its current `usage`.

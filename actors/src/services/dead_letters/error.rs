@@ -27,10 +27,7 @@ pub struct DeadLetterError {
 #[non_exhaustive]
 pub enum DeadLetterProblem {
     /// The dead-letter topic does not exist, or an ACL hides it.
-    #[error(
-        "the topic is unknown to {brokers} or hidden by an ACL; create it in that cluster; the write is \
-         retried"
-    )]
+    #[error("the topic is unknown to {brokers} or hidden by an ACL; create it in that cluster")]
     UnknownTopic {
         /// The broker that supplied the metadata.
         brokers: String,

@@ -82,6 +82,7 @@ pub use control::seeking::Seek;
 pub use control::skipping::SkipError;
 pub use error::StartError;
 pub use life::{Shutdown, ShutdownError, ShutdownOutcome};
+pub use recovery::SkipOutcome;
 pub use start::builder::Builder;
 pub use status::sessions::GroupMembership;
 pub use status::{DueTimer, StateStatus, Status, TableStatus, TimerWait};

@@ -336,8 +336,8 @@ impl<D: Decoder> Subscription<D> {
     where
         E: Into<HandlerError>, // to name this type, end the closure with `anyhow::Ok(())`
     {
-        // Calls that neither overlap nor are cancelled can all use the same memory.
-        let calls_in_place = self.in_flight.is_one() && self.handling.timeout.is_none();
+        // Calls that do not overlap can all use the same memory.
+        let calls_in_place = self.in_flight.is_one();
         self.one_by_one(SharedClosure::new(handler).in_place(calls_in_place))
     }
 

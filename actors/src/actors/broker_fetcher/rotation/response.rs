@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::skip_advice;
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use tokio::time::Instant;
@@ -237,7 +236,10 @@ fn too_large(offset: i64, size: Option<usize>, settings: &FetchSettings) -> Stri
 fn offer_skip(claim: &OwnedPartition, offsets: Range<i64>, why: &str) -> String {
     let TopicPartition { topic, partition, .. } = &claim.topic_partition;
     let advice = if offsets.end == offsets.start + 1 {
-        skip_advice(topic, *partition, offsets.start)
+        let offset = offsets.start;
+        format!(
+            "to give up this record, use Skip in the dashboard, or call skip({topic:?}, {partition}, {offset})"
+        )
     } else {
         format!("to give up its records, use Skip in the dashboard, or seek to offset {}", offsets.end)
     };

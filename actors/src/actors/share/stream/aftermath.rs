@@ -27,7 +27,8 @@ use crate::actors::share::backlog::Backlog;
 use crate::actors::share::job::{Job, JobState, Work};
 use crate::actors::share::{Phase, StalledRecord, Stop};
 use crate::actors::stream_queue::{
-    Advice, Cause, Ending, INTERRUPTED, PARTITION_STOPPED, PassedOver, Postponed, RetryReport,
+    Advice, CancelledBySkip, Cause, Ending, INTERRUPTED, PARTITION_STOPPED, PassedOver, Postponed,
+    RetryReport,
 };
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
@@ -138,6 +139,11 @@ impl FollowUp {
         // Suppose that the lock of offset 7 has expired, and another member handles the record successfully.
         // This member must not write a dead letter for it, or stop the partition.
         if self.is_abandoned() {
+            return self.continue_with(Step::Finish(Ack::Release));
+        }
+
+        // The operator's acknowledgement stands, so this release only ends the backlog's count of the record.
+        if error.is_some_and(HandlerError::is::<CancelledBySkip>) {
             return self.continue_with(Step::Finish(Ack::Release));
         }
 

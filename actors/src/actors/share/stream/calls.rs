@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 
+use super::cancel_requests::CancelRequests;
 use crate::actors::share::StalledRecord;
 use crate::actors::share::job::Job;
 use crate::base::sync::lock;
@@ -31,6 +32,7 @@ pub(crate) struct Calls {
     running: AtomicUsize,
     /// The calls that were unanswered for too long at the last review.
     overdue: Mutex<Vec<OverdueCall>>,
+    pub(super) to_cancel: CancelRequests,
     driver: AtomicWaker,
     /// The driver has not been polled since the last [`probe`](Self::probe).
     is_probed: AtomicBool,
@@ -81,6 +83,13 @@ impl Calls {
         !was_unanswered
     }
 
+    /// Asks the driver to cancel the call with a record. The future ends when the stream has no such call.
+    pub(crate) fn cancel(&self, record: &StalledRecord) -> impl Future<Output = ()> + use<> {
+        let ended = self.to_cancel.add(record);
+        self.driver.wake();
+        ended
+    }
+
     #[inline]
     pub(super) fn note_poll(&self, driver: &Waker) {
         self.is_probed.store(false, Relaxed);
@@ -111,7 +120,7 @@ impl Calls {
     }
 
     /// The number of unanswered calls. A busy driver counts as having at least one.
-    pub(super) fn running(&self) -> usize {
+    pub(crate) fn running(&self) -> usize {
         let running = self.running.load(Relaxed);
         let is_busy = self.busy_since.get().is_some();
 

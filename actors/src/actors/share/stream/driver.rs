@@ -317,6 +317,25 @@ impl Driver {
         }
     }
 
+    #[cold]
+    fn cancel_given_up_calls(&mut self, callee: &mut dyn RecordCallee) {
+        let stream = &self.buffer.handler.stream;
+
+        if !stream.handling.uncancellable {
+            self.pending.cancel_calls(callee.as_callee(), |job| stream.calls.to_cancel.names(job));
+        }
+    }
+
+    /// Tells the operators whose records have no call any more. Such a call is then no longer listed as stuck.
+    #[cold]
+    fn answer_cancel_requests(&self) {
+        let stream = &self.buffer.handler.stream;
+        stream.calls.review(self.pending.running(), stream.member.parts.config.handler_stuck);
+
+        let running = Vec::from_iter(self.pending.running().map(|(job, _began)| job));
+        stream.calls.to_cancel.end_all_but(&running);
+    }
+
     /// Ends the running calls, and returns their records to the backlog without counting a failure.
     fn cancel_calls(&mut self) {
         for Cancelled { records: job, .. } in self.pending.cancel() {
@@ -341,6 +360,11 @@ impl RecordDriver for Driver {
         self.review_calls(task);
         self.pending.register(task.waker());
 
+        let has_cancel_requests = self.buffer.handler.stream.calls.to_cancel.has_any();
+        if has_cancel_requests {
+            self.cancel_given_up_calls(callee);
+        }
+
         let has_more = self.turns.poll(task).is_ready() && self.work(callee, task.waker());
         if !has_more {
             self.buffer.rest(task);
@@ -351,6 +375,10 @@ impl RecordDriver for Driver {
             let _ = pin!(tokio::task::yield_now()).poll(task);
         } else {
             task.waker().wake_by_ref();
+        }
+
+        if has_cancel_requests {
+            self.answer_cancel_requests();
         }
 
         // This poll may have begun the first call that needs a review.

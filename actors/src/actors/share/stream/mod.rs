@@ -12,6 +12,7 @@
 
 mod aftermath;
 mod calls;
+mod cancel_requests;
 mod driver;
 
 use std::fmt;

@@ -16,10 +16,10 @@ tokio::task_local! {
     static REMAINDERS: RefCell<Vec<Remainder>>;
 }
 
-/// Drops a call, and returns what must still be awaited before its record may be delivered again.
-pub(super) fn cancel<T>(call: T) -> Vec<Remainder> {
+/// Runs `drop_call`, and returns what must still be awaited before the call's record may be delivered again.
+pub(super) fn cancel(drop_call: impl FnOnce()) -> Vec<Remainder> {
     REMAINDERS.sync_scope(RefCell::default(), || {
-        drop(call);
+        drop_call();
         REMAINDERS.with(RefCell::take)
     })
 }

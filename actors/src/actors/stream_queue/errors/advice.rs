@@ -18,8 +18,8 @@ impl fmt::Display for Advice<'_> {
         let Self { group, partition: TopicPartition { topic, partition, .. }, offsets } = self;
 
         f.write_str(
-            "Retry, Skip or Dead-letter the record in the dashboard, if it has actions \
-             (Dashboard::with_actions), or post retry, skip or dead-letter: curl -X POST -H \"Authorization: \
+            "Retry, Dead-letter or Skip the record in the dashboard, if it has actions \
+             (Dashboard::with_actions), or post retry, dead-letter or skip: curl -X POST -H \"Authorization: \
              Bearer $ACTION_TOKEN\" \"$DASHBOARD/actions/skip?",
         )?;
 

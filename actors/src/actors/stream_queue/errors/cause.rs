@@ -35,6 +35,11 @@ impl<'a> Cause<'a> {
 #[error("the handler timed out after {0:?}")]
 pub(crate) struct TimedOut(pub(crate) Duration);
 
+/// The result of a call that a skip has cancelled. Its claim has ended, so it counts as no attempt.
+#[derive(Debug, thiserror::Error)]
+#[error("the call is cancelled, because a record is given up")]
+pub(crate) struct CancelledBySkip;
+
 /// The result of a call that has not begun, or that has ended with its actor through no known fault of its
 /// record. It counts as no attempt, and the record is delivered again.
 #[derive(Debug, thiserror::Error)]

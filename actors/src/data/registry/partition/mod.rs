@@ -7,6 +7,7 @@
 //! | [`Positions`] | the fetched, delivered and acknowledged offsets, and the [`Outbox`] with the rule for commits | stream, writer |
 //! | [`Overtakers`] | the records that have finished before an earlier one | stream |
 //! | [`Declared`] | the running records that their calls have committed | handlers, stream |
+//! | [`RunningCalls`] | whether the handler's calls are stuck or cancelled | monitor, skips |
 //! | [`LogState`] | the log's topic id, end offset and leader epochs | rebalance coordinator, fetchers |
 //! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
@@ -15,7 +16,7 @@
 //! | [`ClaimStart`] | what follows from the application's start offset | whoever applies that offset, fetchers |
 //!
 //! No part refers to another. The methods in this file, `blocking_inputs.rs`, `declared.rs`,
-//! `redelivering.rs`, `starting.rs`, `state.rs` and `transacting.rs` span several parts.
+//! `redelivering.rs`, `running_calls.rs`, `starting.rs`, `state.rs` and `transacting.rs` span several parts.
 
 mod actor;
 mod blocking_inputs;
@@ -36,6 +37,7 @@ mod overtakers;
 mod positions;
 mod problems;
 mod redelivering;
+mod running_calls;
 mod send_spans;
 mod starting;
 pub(super) mod state;
@@ -82,6 +84,7 @@ pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub(crate) use problems::UnwrittenLetter;
 pub(crate) use problems::{DecoderWait, Problems, Retried, SkippedByReset};
+use running_calls::RunningCalls;
 pub(crate) use starting::ClaimStart;
 pub(crate) use written_letters::LetterInput;
 
@@ -142,6 +145,7 @@ pub struct OwnedPartition {
     pub(crate) start: Arc<ClaimStart>,
     pub(crate) problems: Problems,
     pub(crate) actor: PartitionActor,
+    pub(crate) calls: RunningCalls,
     /// How many `AckToken`s of this claim exist.
     pub(crate) tokens: AtomicUsize,
     /// With `troupe.exactly.once`, identifies the writer whose transactions the claim takes part in.
@@ -192,6 +196,7 @@ impl OwnedPartition {
             start: Arc::default(),
             problems: Problems::default(),
             actor: PartitionActor::default(),
+            calls: RunningCalls::default(),
             tokens: AtomicUsize::new(0),
             transactional_writer: OnceLock::new(),
             named_inputs: OnceLock::new(),
@@ -300,6 +305,7 @@ impl OwnedPartition {
             start: Arc::clone(&self.start),
             problems: self.problems.renewed(),
             actor: self.actor.renewed(),
+            calls: RunningCalls::default(),
             tokens: AtomicUsize::new(0),
             transactional_writer: self.transactional_writer.clone(),
             named_inputs: self.named_inputs.clone(),

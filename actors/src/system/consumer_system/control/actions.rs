@@ -15,9 +15,10 @@ use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 use crate::actors::stream_queue::{Destination, Failure, Handling};
 use crate::data::record::Record;
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition, PausedBy};
+use crate::services::dead_letters::DeadLetterError;
 use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::kind::Holding;
-use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Reason, Recovery};
+use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Recovery, SkipOutcome};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// An operator's request for one partition.
@@ -121,7 +122,7 @@ pub(crate) struct Actions {
 }
 
 #[derive(Message)]
-#[rtype(result = "Result<(), ActionError>")]
+#[rtype(result = "Result<SkipOutcome, ActionError>")]
 struct Act {
     partition: TopicPartition,
     action: Action,
@@ -136,8 +137,9 @@ struct Inspect {
 
 #[doc(hidden)]
 impl ConsumerHandle {
-    /// Carries out an operator's action, and logs and counts it.
-    pub async fn act(&self, partition: TopicPartition, action: Action) -> Result<(), ActionError> {
+    /// Carries out an operator's action, and logs and counts it. Only a skip or a dead letter has an outcome
+    /// other than the default.
+    pub async fn act(&self, partition: TopicPartition, action: Action) -> Result<SkipOutcome, ActionError> {
         let reply = self.send_to_owner(&partition, Act { partition: partition.clone(), action }).await;
         reply.unwrap_or_else(|_| Err(shut_down()))
     }
@@ -208,11 +210,11 @@ async fn inspect(
 
 #[doc(hidden)]
 impl Handler<Act> for ConsumerSystem {
-    type Result = ResponseActFuture<Self, Result<(), ActionError>>;
+    type Result = ResponseActFuture<Self, Result<SkipOutcome, ActionError>>;
 
     fn handle(&mut self, Act { partition, action }: Act, _: &mut Self::Context) -> Self::Result {
         if action == Action::Resume && self.end_kept_pause(&partition) {
-            return Box::pin(fut::ready(self.report_action(&partition, action, Ok(()))));
+            return Box::pin(fut::ready(self.report_action(&partition, action, Ok(SkipOutcome::default()))));
         }
 
         let holding = match self.begin_action(&partition) {
@@ -296,16 +298,17 @@ impl ConsumerSystem {
         &mut self,
         partition: &TopicPartition,
         action: Action,
-        result: Result<(), ActionError>,
-    ) -> Result<(), ActionError> {
+        result: Result<SkipOutcome, ActionError>,
+    ) -> Result<SkipOutcome, ActionError> {
         let outcome = match result {
-            Ok(()) => "done",
+            Ok(_) => "done",
             Err(ActionError::NotOwned | ActionError::Refused(_)) => "refused",
             Err(ActionError::Failed(_)) => "failed",
         };
         *self.actions.counts.entry((action.name(), outcome)).or_default() += 1;
 
         let group = &self.parts.config.group_id;
+        let call_may_finish = result.as_ref().is_ok_and(|done| done.call_may_finish).then_some(true);
         let why = result.as_ref().err().map(ToString::to_string);
         tracing::warn!(
             action = action.name(),
@@ -313,6 +316,7 @@ impl ConsumerSystem {
             %partition,
             offset = action.offset(),
             outcome,
+            call_may_finish,
             why,
             "an operator's action"
         );
@@ -325,9 +329,10 @@ async fn perform(
     claiming: Arc<Claiming>,
     claim: Arc<OwnedPartition>,
     action: Action,
-) -> Result<(), ActionError> {
+) -> Result<SkipOutcome, ActionError> {
     let partition = &claim.topic_partition;
     let is_paused = claim.gate.is_halted_as(HaltReason::Paused);
+    let done = SkipOutcome::default();
     let refuse = |why| Err(ActionError::Refused(why));
 
     match action {
@@ -337,7 +342,7 @@ async fn perform(
             }
 
             claim.retry();
-            Ok(())
+            Ok(done)
         }
         Action::Skip(offset, next) => {
             let input = blocking_input_at(&claim, offset)?;
@@ -351,28 +356,28 @@ async fn perform(
         Action::GiveUpHeld(offset) => {
             let handling = claiming.handling_of(&claim).filter(|_| is_held_at(&claim, offset));
             handling.ok_or_else(|| not_held(offset))?.doubt.lift();
-            Ok(())
+            Ok(done)
         }
         Action::DiscardOutput(offset) => {
             let is_discarded = claim.positions.with(|outbox| outbox.discard_totals(offset));
-            if is_discarded { Ok(()) } else { Err(no_total(offset)) }
+            if is_discarded { Ok(done) } else { Err(no_total(offset)) }
         }
         Action::SkipTimer(number) => {
             let is_skipped = claim.skip_timer(number);
-            if is_skipped { Ok(()) } else { Err(no_timer(number)) }
+            if is_skipped { Ok(done) } else { Err(no_timer(number)) }
         }
         Action::Pause if is_paused => refuse(format!("{partition} is already paused")),
         Action::Pause => {
             claiming.registry.pause(partition, PausedBy::Operator).ok_or(ActionError::NotOwned)?;
-            Ok(())
+            Ok(done)
         }
         Action::Resume if is_paused => {
             claiming.registry.unpause(partition).ok_or(ActionError::NotOwned)?;
-            Ok(())
+            Ok(done)
         }
         Action::Resume if claim.is_stopped_for_state() => {
             claim.retry();
-            Ok(())
+            Ok(done)
         }
         Action::Resume if claim.gate.is_halted_as(HaltReason::TopicPaused) => {
             refuse(format!("the application has paused the topic of {partition}, and must resume it"))
@@ -388,7 +393,7 @@ async fn dead_letter(
     claiming: &Claiming,
     claim: Arc<OwnedPartition>,
     offset: i64,
-) -> Result<(), ActionError> {
+) -> Result<SkipOutcome, ActionError> {
     let input = blocking_input_at(&claim, offset)?;
 
     // a pulled subscription has no settings of its own
@@ -418,7 +423,7 @@ async fn dead_letter(
         return give_up(claiming, claim, input, GiveUpKind::LetterInTransaction(Arc::new(letter))).await;
     }
 
-    letter.write(&claim).await.map_err(|error| ActionError::Failed(error.to_string()))?;
+    letter.write(&claim).await.map_err(letter_not_stored)?;
     give_up(claiming, claim, input, GiveUpKind::ReportedByCaller).await.map_err(|_| {
         ActionError::Failed(format!(
             "the letter is stored in {topic}, but the record has finished or its partition has moved \
@@ -432,11 +437,12 @@ async fn give_up(
     claim: Arc<OwnedPartition>,
     record: BlockingInput,
     kind: GiveUpKind,
-) -> Result<(), ActionError> {
+) -> Result<SkipOutcome, ActionError> {
     let offset = record.offsets.start;
 
-    match Recovery::new(claiming, claim, Reason::GiveUp(record, kind)).run().await {
-        Outcome::Done => Ok(()),
+    let (outcome, skipped) = Recovery::give_up_on_request(claiming, claim, record, kind).await;
+    match outcome {
+        Outcome::Done => Ok(skipped),
         Outcome::NotOwned => Err(ActionError::NotOwned),
         Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking(offset)),
     }
@@ -453,6 +459,11 @@ pub(crate) fn wrong_next(offset: i64, end: i64) -> ActionError {
     };
 
     ActionError::Refused(why)
+}
+
+/// Unlike a failure policy, an action makes only one attempt at its letter.
+pub(crate) fn letter_not_stored(error: DeadLetterError) -> ActionError {
+    ActionError::Failed(format!("{error}; the record is not given up, so then repeat the action"))
 }
 
 pub(crate) fn no_letter_topic() -> ActionError {

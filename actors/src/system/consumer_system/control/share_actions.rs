@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::{ACTOR_ENDED, FaultKind};
 use kafka_troupe_proto::kafka::share_fetch::Ack;
+use tokio::time::timeout;
 
 use super::actions::{
-    Action, ActionError, BlockingRecord, no_letter_topic, no_timer, no_total, not_blocking, not_held,
-    operator_letter_topic, wrong_next,
+    Action, ActionError, BlockingRecord, letter_not_stored, no_letter_topic, no_timer, no_total,
+    not_blocking, not_held, operator_letter_topic, wrong_next,
 };
 use super::handle::ConsumerHandle;
 use super::skipping::SkipError;
@@ -17,6 +19,7 @@ use crate::actors::stream_queue::PassedOver;
 use crate::base::clock;
 use crate::data::record::Record;
 use crate::system::consumer_system::kind::Holding;
+use crate::system::consumer_system::recovery::{CANCEL_TIMEOUT, SkipOutcome};
 use crate::system::consumer_system::sharing::Share;
 
 impl ConsumerHandle {
@@ -74,16 +77,22 @@ impl Share {
         );
 
         self.streams[0].count_skipped(record);
-        self.give_up(stalled, Ack::Reject);
+        self.member.backlog.give_up(stalled, Ack::Reject);
     }
 
-    /// Acknowledges a record for an operator, who expects its partition to continue.
-    ///
+    /// Cancels the call with a record that is given up, if a stream has one.
+    async fn cancel_call(&self, given_up: &StalledRecord) -> SkipOutcome {
+        let calls = self.streams.iter().map(|stream| &stream.calls).filter(|calls| calls.running() > 0);
+        let ends = join_all(calls.map(|calls| calls.cancel(given_up)));
+        let call_may_finish = timeout(CANCEL_TIMEOUT, ends).await.is_err();
+
+        self.leave_waiting_records_if_stuck();
+        SkipOutcome { call_may_finish }
+    }
+
     /// A call that is stuck keeps its place. If no place is left, the records that wait for one would block
     /// their partitions for the whole group, so they are left to the other members.
-    fn give_up(&self, stalled: &StalledRecord, ack: Ack) {
-        self.member.backlog.give_up(stalled, ack);
-
+    fn leave_waiting_records_if_stuck(&self) {
         let stuck_after = self.member.parts.config.handler_stuck;
         if self.streams.iter().all(|stream| stream.calls.are_all_stuck(self.member.window, stuck_after)) {
             self.member.backlog.give_up_places();
@@ -91,7 +100,11 @@ impl Share {
     }
 
     /// Skips a single stalled record.
-    pub(super) fn skip(&self, partition: TopicPartition, offset: i64) -> Result<(), SkipError> {
+    pub(super) async fn skip(
+        &self,
+        partition: TopicPartition,
+        offset: i64,
+    ) -> Result<SkipOutcome, SkipError> {
         let stalled = match self.stalled_at(&partition, offset) {
             Ok(stalled) => stalled,
             Err(_) if self.has_lost_actor() => return Err(SkipError::ActorEnded(partition)),
@@ -102,7 +115,7 @@ impl Share {
         }
 
         self.reject(&stalled);
-        Ok(())
+        Ok(self.cancel_call(&stalled).await)
     }
 
     fn skip_to(&self, key: &TopicPartition, next: i64) -> bool {
@@ -112,6 +125,7 @@ impl Share {
         }
 
         self.reject(&stalled);
+        self.leave_waiting_records_if_stuck();
         true
     }
 
@@ -136,7 +150,7 @@ impl Share {
         })
     }
 
-    pub(super) async fn act(&self, key: &TopicPartition, action: Action) -> Result<(), ActionError> {
+    pub(super) async fn act(&self, key: &TopicPartition, action: Action) -> Result<SkipOutcome, ActionError> {
         let backlog = &self.member.backlog;
         let refuse = |why| Err(ActionError::Refused(why));
 
@@ -154,6 +168,7 @@ impl Share {
                     return Err(wrong_next(offset, stalled.next()));
                 }
                 self.reject(&stalled);
+                return Ok(self.cancel_call(&stalled).await);
             }
             Action::DeadLetter(offset) => {
                 let stalled = self.stalled_at(key, offset)?;
@@ -162,8 +177,9 @@ impl Share {
 
                 // The record is accepted only once its letter is stored.
                 let written = self.streams[0].write_letter(&topic, &record, passed_over(&stalled)).await;
-                written.map_err(|error| ActionError::Failed(error.to_string()))?;
-                self.give_up(&stalled, Ack::Accept);
+                written.map_err(letter_not_stored)?;
+                backlog.give_up(&stalled, Ack::Accept);
+                return Ok(self.cancel_call(&stalled).await);
             }
             Action::GiveUpHeld(offset) => {
                 if self.stalled_at(key, offset)?.kind != FaultKind::RecordHeld {
@@ -189,7 +205,7 @@ impl Share {
             }
         }
 
-        Ok(())
+        Ok(SkipOutcome::default())
     }
 }
 

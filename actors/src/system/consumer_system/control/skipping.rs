@@ -10,7 +10,7 @@ use super::actions::{Action, ActionError};
 use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::kind::Holding;
-use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Reason, Recovery};
+use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Recovery, SkipOutcome};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// Why [`ConsumerHandle::skip`] has given up no record.
@@ -83,7 +83,7 @@ pub enum SkipError {
 }
 
 #[derive(Message)]
-#[rtype(result = "Result<(), SkipError>")]
+#[rtype(result = "Result<SkipOutcome, SkipError>")]
 struct Skip {
     partition: TopicPartition,
     offset: i64,
@@ -97,7 +97,11 @@ impl ConsumerHandle {
     /// No other record is lost. The call waits up to `troupe.drain.timeout.ms` for running handlers, and
     /// delivery then restarts at the first record that could not be committed, so later ones can repeat. A
     /// partition's actor is recreated, and does not receive the record even if it starts at an earlier
-    /// offset. A skip cancels a hung call only in a partition's actor, so other handlers need a `timeout`.
+    /// offset.
+    ///
+    /// The calls of the partition that outlast that wait are cancelled, and beside a stuck call it lasts only
+    /// a second. If a `timeout` could not cancel the handler's calls either, or one blocks its thread, the
+    /// record is given up all the same, and [`SkipOutcome::call_may_finish`] is set.
     ///
     /// Only this member knows of the skip. If the partition moves before a commit has passed the record, or
     /// if the next owner's actor starts before it, the record is delivered again.
@@ -106,7 +110,7 @@ impl ConsumerHandle {
     /// Returns [`SkipError`] if this member does not own the partition, or the record does not hold it up. A
     /// repeated call therefore changes nothing. A record that has succeeded holds up nothing, even if no
     /// commit has passed it yet.
-    pub async fn skip(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SkipError> {
+    pub async fn skip(&self, topic: &str, partition: i32, offset: i64) -> Result<SkipOutcome, SkipError> {
         let partition = TopicPartition::new(topic, partition);
         let skip = Skip { partition: partition.clone(), offset };
 
@@ -131,7 +135,7 @@ impl ConsumerHandle {
         };
 
         let outcome = owner.act(partition.clone(), Action::GiveUpHeld(offset)).await;
-        outcome.map_err(|error| match error {
+        outcome.map(drop).map_err(|error| match error {
             ActionError::NotOwned => SkipError::NotOwned(partition),
             ActionError::Refused(_) => SkipError::NotHeld { partition, offset },
             ActionError::Failed(_) => SkipError::NotRunning(partition),
@@ -159,13 +163,15 @@ impl ConsumerHandle {
 }
 
 impl Handler<Skip> for ConsumerSystem {
-    type Result = ResponseActFuture<Self, Result<(), SkipError>>;
+    type Result = ResponseActFuture<Self, Result<SkipOutcome, SkipError>>;
 
     fn handle(&mut self, Skip { partition, offset }: Skip, _: &mut Self::Context) -> Self::Result {
         let skipped = match self.kind.holding(&partition) {
             Some(Holding::Claim(claiming, claim)) => skip(claiming, claim, offset),
             #[cfg(feature = "share")]
-            Some(Holding::Share(share)) => return Box::pin(fut::ready(share.skip(partition, offset))),
+            Some(Holding::Share(share)) => {
+                return Box::pin(fut::wrap_future(async move { share.skip(partition, offset).await }));
+            }
             None => return Box::pin(fut::ready(Err(SkipError::NotOwned(partition)))),
         };
 
@@ -178,7 +184,11 @@ impl Handler<Skip> for ConsumerSystem {
     }
 }
 
-async fn skip(claiming: Arc<Claiming>, claim: Arc<OwnedPartition>, offset: i64) -> Result<(), SkipError> {
+async fn skip(
+    claiming: Arc<Claiming>,
+    claim: Arc<OwnedPartition>,
+    offset: i64,
+) -> Result<SkipOutcome, SkipError> {
     let partition = claim.topic_partition.clone();
     let not_blocking = || SkipError::NotBlocking { partition: partition.clone(), offset };
     if claim.credit.has_lost_actor() {
@@ -199,8 +209,10 @@ async fn skip(claiming: Arc<Claiming>, claim: Arc<OwnedPartition>, offset: i64) 
         return Err(SkipError::UnreadableBatch { partition, offset, resume_at: input.offsets.end });
     }
 
-    match Recovery::new(&claiming, claim, Reason::GiveUp(input, GiveUpKind::ManualSkip)).run().await {
-        Outcome::Done => Ok(()),
+    let (outcome, skipped) =
+        Recovery::give_up_on_request(&claiming, claim, input, GiveUpKind::ManualSkip).await;
+    match outcome {
+        Outcome::Done => Ok(skipped),
         Outcome::NotOwned => Err(SkipError::NotOwned(partition.clone())),
         Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking()),
     }

@@ -124,6 +124,7 @@ impl RunningCall {
 
         if !is_with_handler || has_moved {
             self.log_end_of_wait();
+            self.claim.calls.set_stuck(false);
             *self = Self::new(Arc::clone(&self.claim), now);
         }
         is_with_handler
@@ -132,6 +133,7 @@ impl RunningCall {
     fn warn_if_stuck(&mut self, now: Instant, limit: Duration) {
         if !self.is_stuck && now - self.since.monotonic >= limit {
             self.is_stuck = true;
+            self.claim.calls.set_stuck(true);
 
             let (_, cause) = self.diagnosis();
             let message = match self.step {

@@ -12,6 +12,7 @@
 //! Two recoveries of one partition can overlap. The registry accepts only the first copy, and the other
 //! recovery then begins again with that copy.
 
+mod on_request;
 mod rejections;
 mod rewinding;
 mod start_offsets;
@@ -25,6 +26,9 @@ use super::claiming::Claiming;
 use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip, CommitStart, SeekError};
 use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
+#[cfg(feature = "share")]
+pub(super) use on_request::CANCEL_TIMEOUT;
+pub use on_request::SkipOutcome;
 
 /// Why a claim is replaced.
 #[derive(Clone)]
@@ -85,11 +89,13 @@ pub(super) struct Recovery<'a> {
     reason: Reason,
     /// Set if the loop that pulls the partition has asked for this recovery.
     taken_back: Option<TakenBack>,
+    /// Set if the application or an operator has asked to give up a record: what they are told.
+    requested: Option<SkipOutcome>,
 }
 
 impl<'a> Recovery<'a> {
     pub(super) fn new(claiming: &'a Claiming, claim: Arc<OwnedPartition>, reason: Reason) -> Self {
-        Self { claiming, claim, reason, taken_back: None }
+        Self { claiming, claim, reason, taken_back: None, requested: None }
     }
 
     /// Makes the drain neither wait for the record that a pulled stream has taken back, nor acknowledge it. A
@@ -106,6 +112,10 @@ impl<'a> Recovery<'a> {
 
     /// Closes, drains, copies and restarts the claim.
     pub(super) async fn run(mut self) -> Outcome {
+        self.take_steps().await
+    }
+
+    async fn take_steps(&mut self) -> Outcome {
         loop {
             self.turn_seek_into_skip();
             if matches!(&self.reason, Reason::GiveUp(record, _) if self.claim.has_given_up(record)) {
@@ -151,7 +161,7 @@ impl<'a> Recovery<'a> {
 
     /// Ends the claim's deliveries, and waits for as much of its running work as the reason requires.
     async fn close_and_drain(&mut self) {
-        let limit = self.claiming.config.drain_timeout;
+        let limit = self.drain_limit();
 
         match self.reason {
             Reason::StreamRestart => self.claim.gate.close(),
@@ -190,6 +200,7 @@ impl<'a> Recovery<'a> {
 
                 if !has_finished {
                     self.note_late_handler();
+                    self.cancel_late_calls().await;
                 }
             }
         }

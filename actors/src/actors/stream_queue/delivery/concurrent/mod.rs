@@ -417,6 +417,10 @@ impl ConcurrentDriver {
 impl RecordDriver for ConcurrentDriver {
     fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
         self.pending.register(task.waker());
+        if self.intake.take_cancelled_calls() {
+            self.pending.cancel_calls(callee.as_callee(), |taken| taken.claim().calls.is_cancelled());
+        }
+
         let _calls_start_together = outbound::Batching::begin();
 
         for _ in 0..STEPS_PER_POLL {

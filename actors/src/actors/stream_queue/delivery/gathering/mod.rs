@@ -49,6 +49,9 @@ impl GatheringDriver {
     /// Delivers batches until the driver has to wait. Ready when the stream has ended.
     fn poll(&mut self, callee: &mut dyn GatheredCallee, task: &mut Task<'_>) -> Poll<()> {
         self.pending.register(task.waker());
+        if self.batches.intake.take_cancelled_calls() {
+            self.pending.cancel_calls(callee.as_callee(), Work::is_cancelled);
+        }
 
         let mut work = 0;
         while let Poll::Ready(records) = self.advance(callee, task) {

@@ -16,12 +16,12 @@ use super::spawned::SpawnedCall;
 use super::{Callee, OwnCall};
 use crate::actors::stream_queue::delivery::cancelling::cancel;
 use crate::actors::stream_queue::delivery::outbound::StartTime;
-use crate::actors::stream_queue::errors::cause::TimedOut;
+use crate::actors::stream_queue::errors::cause::{CancelledBySkip, TimedOut};
 use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::actors::stream_queue::telemetry::handler_span::note;
 use crate::actors::stream_queue::telemetry::running_calls::RunningCall;
 use crate::data::observed::ObservedCall;
-use crate::data::record::HandlerResult;
+use crate::data::record::{HandlerError, HandlerResult};
 
 /// A handler's result, ready or pending.
 pub(crate) enum Answer {
@@ -46,6 +46,8 @@ pub(crate) enum Later {
     Limited(Box<TimeLimited>),
     /// A call of an actor that has suspects, which may have to wait for them.
     Isolated(Box<IsolatedCall>),
+    /// What remains of a call that was dropped. It ends with an error.
+    Dropped(ResponseFuture<HandlerResult>),
 }
 
 /// A pending result, and the span of its call.
@@ -117,10 +119,36 @@ impl Later {
         }
     }
 
+    /// Drops the call for a skip, and has `task` polled for its error. A second request does nothing.
+    #[cold]
+    pub(crate) fn cancel(&mut self, callee: &mut dyn Callee, task: &Waker) {
+        if !matches!(self, Self::Dropped(_)) {
+            self.drop_call(callee, CancelledBySkip.into());
+            task.wake_by_ref();
+        }
+    }
+
+    /// Drops the call's future, and makes `error` its result.
+    fn drop_call(&mut self, callee: &mut dyn Callee, error: HandlerError) {
+        let call = std::mem::replace(self, Self::Future(Box::pin(pending())));
+        let remainders = cancel(|| {
+            drop(call);
+            callee.drop_call_in_place();
+        });
+
+        // The error waits for the rest of the call, which would otherwise run beside its retry.
+        *self = Self::Dropped(Box::pin(async move {
+            for remainder in remainders {
+                remainder.await;
+            }
+            Err(error)
+        }));
+    }
+
     /// How much Troupe sees of the call.
     pub(crate) fn view(&self) -> CallView {
         match self {
-            Self::Future(_) | Self::Own(_) => CallView::Polled,
+            Self::Future(_) | Self::Own(_) | Self::Dropped(_) => CallView::Polled,
             Self::Channel(_, Some(spawned)) if spawned.is_cleared() => CallView::Polled,
             Self::Channel(..) => CallView::Hidden,
             Self::InSpan(traced) => traced.later.view(),
@@ -135,7 +163,7 @@ impl Later {
     /// runs again. That call is not cancelled, and must not become a suspect.
     pub(crate) fn take_last_result(&mut self) -> Option<HandlerResult> {
         match self {
-            Self::Future(_) | Self::Own(_) => None,
+            Self::Future(_) | Self::Own(_) | Self::Dropped(_) => None,
             Self::Channel(result, _) => {
                 // A thread that ends has no runtime left, which an error needs for its backoff.
                 let has_runtime = Handle::try_current().is_ok();
@@ -182,7 +210,7 @@ impl Later {
         task: &mut Task<'_>,
     ) -> Poll<HandlerResult> {
         match self {
-            Self::Future(future) => future.as_mut().poll(task),
+            Self::Future(future) | Self::Dropped(future) => future.as_mut().poll(task),
             Self::Own(call) => callee.poll_own(call, task),
             Self::InSpan(traced) => {
                 let Traced { span, call, later, .. } = &mut **traced;
@@ -199,16 +227,7 @@ impl Later {
                 ready!(limited.poll_timer(task));
 
                 let timed_out = TimedOut(limited.limit);
-                let call = std::mem::replace(&mut limited.later, Self::Future(Box::pin(pending())));
-                let remainders = cancel(call);
-
-                // The error waits for the rest of the call, which would otherwise run beside its retry.
-                *self = Self::Future(Box::pin(async move {
-                    for remainder in remainders {
-                        remainder.await;
-                    }
-                    Err(timed_out.into())
-                }));
+                self.drop_call(callee.as_callee(), timed_out.into());
                 self.poll(callee, task)
             }
             Self::Isolated(call) => call.poll(callee.as_callee(), task),

@@ -24,13 +24,12 @@ pub(crate) struct SharedClosure<F> {
 }
 
 impl<F> SharedClosure<F> {
-    /// A closure whose calls may overlap or be cancelled. Each call is allocated.
+    /// A closure whose calls may overlap. Each call is allocated.
     pub(crate) fn new(function: F) -> Self {
         Self { function: Arc::new(function), calls_in_place: false }
     }
 
-    /// Lets all calls of a stream use the same memory, which requires that they neither overlap nor are
-    /// cancelled.
+    /// Lets all calls of a stream use the same memory, which requires that they do not overlap.
     pub(crate) fn in_place(self, calls_in_place: bool) -> Self {
         Self { calls_in_place, ..self }
     }
@@ -43,7 +42,7 @@ where
     E: Into<HandlerError>,
 {
     fn is_cancellable(&self) -> bool {
-        !self.calls_in_place
+        true
     }
 
     fn start(&self, driver: impl Drive<Message = M>) {
@@ -83,6 +82,10 @@ impl<B, C: Future<Output = HandlerResult>> Callee for Closure<B, C> {
     fn poll_own(&mut self, _: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult> {
         let call = self.current.as_mut().as_pin_mut().expect("the closure has begun the call");
         call.poll(task)
+    }
+
+    fn drop_call_in_place(&mut self) {
+        self.current.set(None);
     }
 }
 

@@ -26,6 +26,10 @@ impl<D, H: Callee> Callee for Decoding<'_, D, H> {
     fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult> {
         self.handler.poll_own(call, task)
     }
+
+    fn drop_call_in_place(&mut self) {
+        self.handler.drop_call_in_place();
+    }
 }
 
 /// Runs a decoder. Its panic is the error of one record, because it must not cancel the others.

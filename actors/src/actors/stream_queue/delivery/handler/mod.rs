@@ -45,6 +45,9 @@ pub(crate) trait Callee: AsCallee {
 
     /// Polls a call that this handler has begun.
     fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult>;
+
+    /// Drops the call that a closure keeps in its own memory. Any other call ends with its [`Later`].
+    fn drop_call_in_place(&mut self) {}
 }
 
 /// Turns a handler, or any `dyn` view of one, into a `dyn Callee`. Generic code can then call code that is
@@ -86,7 +89,7 @@ pub(crate) trait Drive: Unpin + 'static {
 
 /// The source of a subscription's handler instances.
 pub(crate) trait Host<M>: Send + Sync + 'static {
-    /// Whether dropping a pending answer ends its call, as a timeout requires.
+    /// Whether dropping a pending answer ends its call, as a timeout or a skip requires.
     fn is_cancellable(&self) -> bool;
 
     /// Starts an instance on the current thread, which lives as long as its driver. A panic drops the driver.

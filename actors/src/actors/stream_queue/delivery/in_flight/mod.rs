@@ -33,7 +33,7 @@ use crate::actors::stream_queue::{
 };
 use crate::base::clock;
 use crate::base::mailbox::{Address, Reply};
-use crate::data::registry::{Gate, OwnedPartition};
+use crate::data::registry::{Credit, Gate, OwnedPartition};
 pub(crate) use attempts::Attempts;
 use chunk_cursor::{ChunkCursor, ChunkItem};
 use claims::{ChunkStart, Claims, GateCheck};
@@ -52,6 +52,7 @@ pub(super) struct Intake {
     pub(super) known_failures: KnownFailures,
     pub(super) policy: Executor,
     queue: Address<StreamQueue>,
+    credit: Arc<Credit>,
     /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
     instance: u64,
     options: ReadOptions,
@@ -84,6 +85,7 @@ pub(super) struct CurrentTurn<'a> {
 impl Intake {
     pub(super) fn new(parts: DriverParts) -> Self {
         let policy = parts.executor();
+        let credit = Arc::clone(&parts.credit);
         let DriverParts { queue, options, commit_tally, instance, known_failures, handling, running, .. } =
             parts;
 
@@ -94,6 +96,7 @@ impl Intake {
             policy,
             source: Source::Asking(queue.send(NextChunk)),
             queue,
+            credit,
             instance,
             options,
             commit_tally,
@@ -115,6 +118,12 @@ impl Intake {
         matches!(self.source, Source::Ended)
     }
 
+    /// Whether a skip has cancelled the calls of any claim since this was last asked.
+    #[inline]
+    pub(super) fn take_cancelled_calls(&self) -> bool {
+        self.credit.take_cancelled_calls()
+    }
+
     /// Waits for the stream's answer, which begins a turn unless its chunk is stale or the stream has ended.
     pub(super) fn poll_turn(&mut self, task: &mut Task<'_>) -> Poll<()> {
         let Source::Asking(request) = &mut self.source else { return Poll::Ready(()) };
@@ -125,6 +134,7 @@ impl Intake {
 
         match self.claims.register(&chunk) {
             Some(ChunkStart { origin, from }) => {
+                chunk.partition.calls.wake_on_cancel(task.waker());
                 let cursor = ChunkCursor::new(chunk, origin, from, &self.options);
                 self.source = Source::Reading(Box::new(cursor));
             }

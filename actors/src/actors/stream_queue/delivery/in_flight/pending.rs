@@ -363,6 +363,20 @@ impl<T> Pending<T> {
         Some(Poll::Ready((records, outcome)))
     }
 
+    /// Cancels the calls whose records a skip concerns. Each then answers with an error.
+    #[cold]
+    pub(crate) fn cancel_calls(&mut self, callee: &mut dyn Callee, is_cancelled: impl Fn(&T) -> bool) {
+        for slot in Vec::from_iter(self.slots.iter().map(|(slot, _)| slot)) {
+            let (Entry { records, state }, waker) = self.slots.get_mut(slot);
+
+            if let EntryState::Called { later, .. } = state
+                && is_cancelled(records)
+            {
+                later.cancel(callee, waker);
+            }
+        }
+    }
+
     /// Removes the calls that have answered unnoticed before their handler's end, and returns their results.
     pub(crate) fn take_last_results(&mut self) -> Vec<(T, HandlerResult)> {
         let mut results = Vec::new();

@@ -213,6 +213,10 @@ impl Callee for SurvivingDecoder<'_> {
     fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult> {
         self.0.poll_own(call, task)
     }
+
+    fn drop_call_in_place(&mut self) {
+        self.0.drop_call_in_place();
+    }
 }
 
 impl ChunkCallee for SurvivingDecoder<'_> {

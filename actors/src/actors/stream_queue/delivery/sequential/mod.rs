@@ -417,6 +417,9 @@ impl Driver {
     #[inline(always)]
     fn poll_call(&mut self, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<NextRead> {
         let DriverState::Handling(later) = &mut self.state else { return Poll::Ready(NextRead::Checked) };
+        if self.reader.as_ref().is_some_and(|reader| reader.claim().calls.is_cancelled()) {
+            later.cancel(callee.as_callee(), task.waker());
+        }
         let result = ready!(later.poll_inline(callee, task));
 
         self.stopwatch.answered();
@@ -442,7 +445,10 @@ impl Driver {
             DriverState::Reading | DriverState::Handling(_) => {}
             DriverState::ActorInvalid => return Poll::Pending,
             DriverState::Asking(request) => match ready!(Pin::new(request).poll(task)) {
-                Ok(Some(chunk)) => self.begin_turn(chunk),
+                Ok(Some(chunk)) => {
+                    chunk.partition.calls.wake_on_cancel(task.waker());
+                    self.begin_turn(chunk);
+                }
                 Ok(None) | Err(_) => return Poll::Ready(Flow::End),
             },
             DriverState::Fenced(delay) => {

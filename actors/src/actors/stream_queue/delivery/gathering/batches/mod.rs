@@ -43,6 +43,11 @@ impl Work {
         }
     }
 
+    /// Whether a skip has cancelled the calls of any of its partitions.
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.runs().iter().any(|queued| queued.run.claim.calls.is_cancelled())
+    }
+
     pub(super) fn first_run(&mut self) -> &mut QueuedRun {
         match self {
             Self::Batch(runs) => &mut runs[0],
