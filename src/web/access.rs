@@ -144,7 +144,9 @@ impl Access {
             return None;
         }
 
-        Some(error(StatusCode::FORBIDDEN, "the Host header is not one of the dashboard's allowed hosts"))
+        let why = "the Host header is not one of the dashboard's allowed hosts; open it under one of those, \
+                   or add this one to with_allowed_hosts";
+        Some(error(StatusCode::FORBIDDEN, why))
     }
 
     /// Returns the response for an action or a preview that is not admitted.

@@ -67,8 +67,16 @@ async fn take_step(dashboard: &Dashboard, next: Next) -> Option<Step> {
 
 /// The step that sends the full state. `None` if the history actor has stopped.
 async fn picture(dashboard: &Dashboard) -> Option<Step> {
-    let follow = Follow { peers: dashboard.peer_client() };
-    let following = dashboard.history().send(follow).await.ok()?;
+    let following = loop {
+        let follow = Follow { peers: dashboard.peer_client() };
+        let mut following = dashboard.history().send(follow).await.ok()?;
+
+        // A process that was frozen would report the health from before that.
+        match &mut following.changes {
+            Some(changes) if following.is_outdated => _ = changes.recv().await,
+            _ => break following,
+        }
+    };
 
     let mut event = RETRY.as_bytes().to_vec();
     event.extend_from_slice(&following.picture);

@@ -78,8 +78,9 @@ pub use source::{Observation, Source};
 /// # What the page shows
 ///
 /// For a member in this process or of a [peer](Self::with_peers), the lag counts from the acknowledged
-/// position, and is at most 10 s old. Trend and throughput come from a sample every 2 s. Only for such a
-/// member does the page have the actors, and the age of the first unacknowledged record.
+/// position, and is at most 10 s old. Throughput comes from a sample every 2 s, and the trend from those of
+/// the last 16 s. Only for such a member does the page have the actors, and the age of the first
+/// unacknowledged record.
 ///
 /// A lag *lasts* if the partition has not reached the end that its log had 10 s ago. The page names the first
 /// cause that applies: the partition's state; a saturated handler or shared actor, or a restarting one;

@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PROTOBUF: &str = "application/x-protobuf";
 
 /// The name, the content type and the text of each file of the page.
-pub(super) const FILES: [(&str, &str, &str); 17] = [
+pub(super) const FILES: [(&str, &str, &str); 25] = [
     (PAGE, "text/html; charset=utf-8", include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
     ("lists.css", "text/css; charset=utf-8", include_str!("page/lists.css")),
@@ -49,6 +49,14 @@ pub(super) const FILES: [(&str, &str, &str); 17] = [
     ("durable.js", "text/javascript; charset=utf-8", include_str!("page/durable.js")),
     ("share.js", "text/javascript; charset=utf-8", include_str!("page/share.js")),
     ("actions.js", "text/javascript; charset=utf-8", include_str!("page/actions.js")),
+    ("card.js", "text/javascript; charset=utf-8", include_str!("page/card.js")),
+    ("cards.js", "text/javascript; charset=utf-8", include_str!("page/cards.js")),
+    ("choices.js", "text/javascript; charset=utf-8", include_str!("page/choices.js")),
+    ("pauses.js", "text/javascript; charset=utf-8", include_str!("page/pauses.js")),
+    ("preview.js", "text/javascript; charset=utf-8", include_str!("page/preview.js")),
+    ("requests.js", "text/javascript; charset=utf-8", include_str!("page/requests.js")),
+    ("steady.js", "text/javascript; charset=utf-8", include_str!("page/steady.js")),
+    ("unlocking.js", "text/javascript; charset=utf-8", include_str!("page/unlocking.js")),
 ];
 
 pub(super) type Request = http::Request<()>;
@@ -362,6 +370,8 @@ async fn samples(dashboard: &Dashboard, request: &Request) -> Response {
 async fn report(dashboard: &Dashboard) -> Response {
     match dashboard.history().send(GetReport).await {
         Ok(Some(report)) => ok(JSON, report),
-        Ok(None) | Err(_) => error(StatusCode::SERVICE_UNAVAILABLE, "the dashboard has ended"),
+        Ok(None) | Err(_) => {
+            error(StatusCode::SERVICE_UNAVAILABLE, "the dashboard has ended, or has no current sample")
+        }
     }
 }

@@ -15,6 +15,8 @@ const VALUE_BYTES: usize = 2048;
 /// The most bytes of an error, which may quote the whole record.
 const ERROR_BYTES: usize = 4096;
 const MAX_HEADERS: usize = 32;
+/// The characters that a preview shows as they are, although Rust escapes them.
+const UNESCAPED: [char; 5] = ['"', '\'', '\\', '\n', '\t'];
 
 /// The response of `actions/record`.
 pub(super) fn describe(blocking: BlockingRecord) -> Value {
@@ -69,17 +71,35 @@ fn headers(record: &Record) -> Value {
 fn preview(bytes: Option<&[u8]>, most: usize) -> Value {
     let Some(bytes) = bytes else { return Value::Null };
 
+    let is_cut = bytes.len() > most;
+    let mut chunks = bytes[..bytes.len().min(most)].utf8_chunks().peekable();
     let mut text = String::new();
+
     // writing to a string cannot fail
-    for chunk in bytes[..bytes.len().min(most)].utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '"' | '\'' | '\\' | '\n' | '\t' => text.push(character),
-                _ => _ = write!(text, "{}", character.escape_debug()),
-            }
+    while let Some(chunk) = chunks.next() {
+        // A whole text keeps the marks that combine with a letter, as in Hindi. Each character by itself would not.
+        for part in chunk.valid().split_inclusive(UNESCAPED) {
+            let escaped = part.strip_suffix(UNESCAPED).unwrap_or(part);
+            _ = write!(text, "{}{}", escaped.escape_debug(), &part[escaped.len()..]);
         }
-        chunk.invalid().iter().for_each(|byte| _ = write!(text, "\\x{byte:02x}"));
+
+        let may_be_cut_character = is_cut && chunks.peek().is_none();
+        if !may_be_cut_character {
+            chunk.invalid().iter().for_each(|byte| _ = write!(text, "\\x{byte:02x}"));
+        }
     }
 
-    json!({ "text": text, "bytes": bytes.len(), "cut": bytes.len() > most })
+    json!({ "text": text, "bytes": bytes.len(), "cut": is_cut })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_script_stays_readable_also_where_it_is_cut() {
+        let text = "नमस्ते \"สวัสดี\"\nمَرْحَبًا";
+        assert_eq!(preview(Some(text.as_bytes()), VALUE_BYTES)["text"], text);
+        assert_eq!(preview(Some(text.as_bytes()), 7)["text"], "नम");
+    }
 }

@@ -10,8 +10,8 @@ use kafka_troupe_proto::schemas::group::per_second;
 
 use crate::web::picture::{Group, Partition};
 
-/// The longest period over which a trend is measured.
-pub(super) const TREND_MS: i64 = 60_000;
+/// The period over which a trend is measured, unless commits are further apart.
+pub(super) const TREND_MS: i64 = 16_000;
 /// A shorter period than this gives no trend.
 pub(super) const TREND_LEAST_MS: i64 = 8_000;
 /// If two reads of the group are further apart than this, the time of a commit between them is too uncertain
@@ -185,7 +185,7 @@ impl Followed {
         }
 
         partition.trend = self.span.and_then(|span| span.growth(|reading| reading.lag)).map(round);
-        partition.rate = self.span.and_then(|span| span.growth(|reading| reading.committed));
+        partition.rate = self.span.and_then(|span| span.growth(|reading| reading.committed)).map(round);
     }
 }
 

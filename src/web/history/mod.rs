@@ -13,6 +13,7 @@ mod commits;
 mod lags;
 mod memory;
 mod peers;
+mod rates;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -38,6 +39,10 @@ use peers::PeerWatch;
 pub(super) const EVERY: Duration = Duration::from_secs(2);
 /// The timeout of a sample: more than twice a system's timeout for one of its actors.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(2500);
+/// A sample that is older than this, or has taken this long, is from before the process was frozen.
+const OUTDATED_SAMPLE: Duration = Duration::from_secs(7);
+/// A group view is outdated once the samples have asked in vain for a newer one for this long.
+const OUTDATED_VIEW: Duration = Duration::from_secs(10);
 /// Without an open page or a rebalance, the group is read once in this many samples.
 const SAMPLES_PER_GROUP_READ: u64 = 15;
 /// How many events a page may fall behind.
@@ -57,6 +62,8 @@ pub(super) struct Follow {
 #[derive(MessageResponse)]
 pub(super) struct Following {
     pub(super) picture: Bytes,
+    /// The picture must not be shown as current. The next change follows a new sample.
+    pub(super) is_outdated: bool,
     /// None when there will be no changes.
     pub(super) changes: Option<broadcast::Receiver<Bytes>>,
 }
@@ -70,7 +77,7 @@ pub(super) struct Samples {
 }
 
 /// Requests the JSON of this process's [`Report`], as of the last sample. `None` once the dashboard is
-/// closed.
+/// closed, and while that sample is outdated.
 #[derive(Message)]
 #[rtype(result = "Option<Bytes>")]
 pub(super) struct GetReport;
@@ -101,6 +108,8 @@ struct Watched {
     ended: Option<i64>,
     /// Whether the last sample timed out.
     silent: bool,
+    /// Since when each read of the group has failed or hung.
+    unread_since: Option<Instant>,
 }
 
 /// The source of the samples' times.
@@ -146,7 +155,7 @@ pub(super) struct History {
 
 impl History {
     pub(super) fn new(sources: Vec<Source>, process: Arc<str>, texts: Texts) -> Self {
-        let watched = |source| Watched { source, last: None, ended: None, silent: false };
+        let watched = |source| Watched { source, last: None, ended: None, silent: false, unread_since: None };
         Self {
             clock: Clock::Wall,
             texts,
@@ -220,22 +229,33 @@ impl History {
         let needs_group = self.has_open_page()
             || self.has_rebalanced
             || self.sample_count.is_multiple_of(SAMPLES_PER_GROUP_READ);
-        let answers = self.ask(if needs_group { Wanted::Group } else { Wanted::Status });
+        let wanted = if needs_group { Wanted::Group } else { Wanted::Status };
         self.sample_count += 1;
 
-        answers.into_actor(self).map(|answers, history, _| history.note(answers)).spawn(ctx);
+        let began = Instant::now();
+        let noted = self.ask(wanted).into_actor(self).map(move |answers, history, _| {
+            history.is_sampling = false;
+            if began.elapsed() < OUTDATED_SAMPLE {
+                history.note(answers, wanted);
+            }
+        });
+        noted.spawn(ctx);
+    }
+
+    /// Whether sampling continues, but has had a gap since the last sample.
+    fn is_outdated(&self) -> bool {
+        self.changes.is_some() && self.sampled_at.is_some_and(|at| at.elapsed() >= OUTDATED_SAMPLE)
     }
 
     /// Takes in one sample's answer from each system.
-    fn note(&mut self, answers: Vec<Answer>) {
-        self.is_sampling = false;
+    fn note(&mut self, answers: Vec<Answer>, wanted: Wanted) {
         self.sampled_at = Some(Instant::now());
         let now = self.clock.now_ms();
 
         for (system, answer) in self.systems.iter_mut().zip(answers) {
             system.silent = matches!(answer, Answer::Silent);
             match answer {
-                Answer::Observed(observation) => system.keep(*observation),
+                Answer::Observed(observation) => system.keep(*observation, wanted),
                 Answer::Ended => system.ended = system.ended.or(Some(now)),
                 Answer::Silent => {}
             }
@@ -300,7 +320,9 @@ impl History {
         self.is_gathering = true;
         ctx.run_later(GATHERING, |history, _| {
             history.is_gathering = false;
-            history.publish();
+            if !history.is_outdated() {
+                history.publish();
+            }
         });
     }
 
@@ -363,7 +385,7 @@ impl Handler<Follow> for History {
         if self.sampled_at.is_none_or(|at| at.elapsed() >= EVERY / 2) {
             self.sample(ctx);
         }
-        Following { picture, changes }
+        Following { picture, is_outdated: self.is_outdated(), changes }
     }
 }
 
@@ -384,7 +406,9 @@ impl Handler<GetReport> for History {
 
     fn handle(&mut self, _: GetReport, _: &mut Self::Context) -> Self::Result {
         // without sampling, the picture would stay as it is
-        self.changes.as_ref()?;
+        if self.changes.is_none() || self.is_outdated() {
+            return None;
+        }
 
         let new_report = || Report::of(&self.process, &self.picture, self.texts).into_json();
         let report = self.report.get_or_insert_with(new_report);
@@ -410,15 +434,28 @@ impl Handler<Close> for History {
 
 impl Watched {
     /// Stores an observation, keeping the previous group view if it has none.
-    fn keep(&mut self, mut observation: Observation) {
+    fn keep(&mut self, mut observation: Observation, wanted: Wanted) {
         let previous_view = self.last.take().and_then(|last| last.group);
+
+        let is_new = observation.group.is_some() && observation.group != previous_view;
+        if is_new {
+            self.unread_since = None;
+        } else if wanted == Wanted::Group {
+            self.unread_since.get_or_insert_with(Instant::now);
+        }
+
         observation.group = observation.group.or(previous_view);
         self.last = Some(observation);
     }
 
     fn observed(&self) -> Option<Observed<'_>> {
-        let observation = self.last.as_ref()?;
-        Some(Observed { cluster: &self.source.cluster, observation, ended: self.ended, silent: self.silent })
+        Some(Observed {
+            cluster: &self.source.cluster,
+            observation: self.last.as_ref()?,
+            ended: self.ended,
+            silent: self.silent,
+            is_view_outdated: self.unread_since.is_some_and(|since| since.elapsed() >= OUTDATED_VIEW),
+        })
     }
 }
 

@@ -1,17 +1,18 @@
 // @ts-check
 // The list of what needs attention, the worst first. A fault appears once, and nothing is claimed about what is unknown.
 
-import { showsRecordOf } from './actions.js';
 import { bottlenecksOf } from './bottlenecks.js';
+import { showsRecordOf } from './cards.js';
 import { byId, clock, count, counted, el, fine, isSeen, keep, letter, linkTo, span, text } from './dom.js';
 import { durableWarnings } from './durable.js';
 import { now } from './live.js';
+import { endedPauses } from './pauses.js';
 import { readers, risksOf } from './share.js';
 
 /** @typedef {Map<string, any>} Fields */
 /** @typedef {{topic: string, number: number, it: Fields}} Partition */
 /** @typedef {{id: string, member: Fields, mark: number}} Member */
-/** @typedef {{isStale: boolean, group: Fields, members: Member[], partitions: Partition[], samples: (number | null)[][], marks: Map<string, number>}} View */
+/** @typedef {{key: string, isStale: boolean, group: Fields, members: Member[], partitions: Partition[], samples: (number | null)[][], marks: Map<string, number>}} View */
 /** @typedef {{kind: string, topic?: string, partition?: number, text: string, advice?: string}} Fault */
 /**
  * @typedef {object} Entry
@@ -58,13 +59,28 @@ export function drawAttention(view) {
   list.parentElement?.classList.toggle('calm', isCalm);
   text(byId('attention-title'), isCalm ? 'Status' : 'Needs attention');
 
-  const make = (/** @type {Entry} */ entry) => el('li', { 'data-is': entry.is }, el(entry.to ? 'a' : 'span'), el('p', { class: 'quiet' }));
-  keep(list, entries, (/** @type {Entry} */ entry) => `${entry.is} ${entry.key}`, make, (/** @type {Element} */ item, /** @type {Entry} */ entry) => {
-    const [words, note] = item.children;
+  keep(list, entries, (/** @type {Entry} */ entry) => `${entry.is} ${entry.key}`, makeItem, (/** @type {Element} */ item, /** @type {Entry} */ entry) => {
+    const [words, toggle, note] = /** @type {HTMLElement[]} */ ([...item.children]);
     text(words, entry.words);
     text(note, entry.note ?? '');
     if (entry.to) words.setAttribute('href', entry.to);
+    toggle.hidden = toggle.ariaExpanded === 'false' && words.scrollHeight <= words.clientHeight + 1;
   });
+}
+
+/**
+ * An entry shows only its first lines until it is expanded, or one long error would hide the other problems.
+ * @param {Entry} entry
+ */
+function makeItem(entry) {
+  const expand = () => {
+    const isExpanded = item.classList.toggle('expanded');
+    toggle.ariaExpanded = String(isExpanded);
+    text(toggle, isExpanded ? 'Show less' : 'Show all');
+  };
+  const toggle = el('button', { type: 'button', class: 'more-text', 'aria-expanded': 'false', click: expand }, 'Show all');
+  const item = el('li', { 'data-is': entry.is }, el(entry.to ? 'a' : 'span', { class: 'words' }), toggle, el('p', { class: 'quiet' }));
+  return item;
 }
 
 /**
@@ -76,6 +92,7 @@ function problemsOf(view) {
     ...ofPartitions(view),
     ...ofFaults(view),
     ...ofMembers(view),
+    ...ofEndedPauses(view),
     ...ofDurableState(view),
     ...bottlenecksOf(view),
     ...ofGivenUpRecords(view),
@@ -166,8 +183,18 @@ function ofPartition(view, partition, state) {
     key: `${state} ${topic} ${number}`,
     words: `${SAYS.get(state)?.(`${topic} ${number}`)}${at}${since}${cause ? `: ${cause}` : ''}`,
     to: linkTo(partition),
-    note: noteOf(view, reporter, it.get('advice')),
+    note: noteOf(view, reporter, adviceFor(partition)),
   };
+}
+
+/**
+ * @param {Partition} partition
+ * @returns {string | undefined}
+ */
+function adviceFor({ it }) {
+  if (it.get('paused') && it.has('advice')) return `the partition is paused too, so resume it before a retry; ${it.get('advice')}`;
+  if (it.get('fault') === 'handler_stuck') return `${it.get('advice')}; Dead-letter or Skip gives up the record, and cancels its call if that is possible`;
+  return it.get('advice');
 }
 
 /**
@@ -226,6 +253,15 @@ function ofFaults(view) {
     }
   }
   return [...byKind.values()].flatMap(entries => summarised(entries, 'Many faults are of one kind'));
+}
+
+/**
+ * @param {View} view
+ * @returns {Entry[]}
+ */
+function ofEndedPauses(view) {
+  const entries = endedPauses(view);
+  return summarised(entries, `${count(entries.length)} pauses have ended`);
 }
 
 /**
@@ -332,7 +368,10 @@ function ofGroup({ group, partitions }) {
   const unread = group.get('unread').map((/** @type {string} */ error) => warning(`Part of the group could not be read: ${error}`));
   const entries = [...summarised(missing, `${count(missing.length)} topics are missing`), ...summarised(unread, `${count(unread.length)} reads have failed`)];
 
-  if (group.get('at') - group.get('read') > 45000) entries.push(warning(`Data on other members is from ${clock(group.get('read'))}: the group cannot be read`));
+  if (group.has('last_read') && !group.has('read')) {
+    const words = `The group could not be read since ${clock(group.get('last_read'))}, so its other members and their partitions are unknown`;
+    entries.push({ is: 'bad', key: 'unread', words, note: 'Check that its brokers, or ZooKeeper, are running and reachable.' });
+  }
   if (group.get('unheard') > 0) {
     entries.push({ is: 'bad', key: 'unheard', words: `This page lacks ${counted(group.get('unheard'), 'member')} of this process that never responded` });
   }

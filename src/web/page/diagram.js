@@ -284,7 +284,7 @@ export function drawDiagram(parent, member, isShare) {
     const [sources, targets] = [mostUrgent(lane.sources), mostUrgent(lane.targets)];
     const leftOut = lane.sources.length + lane.targets.length - sources.length - targets.length;
 
-    text(heading.lastElementChild, leftOut ? ` and ${count(leftOut)} more rows, which the tables list` : '');
+    text(heading.lastElementChild, leftOut ? ` and ${counted(leftOut, 'more row')}, which the tables list` : '');
     drawChains(flow.children[0], sources);
     drawChains(flow.children[1], targets);
   });

@@ -76,7 +76,7 @@ const SHORT = new Intl.NumberFormat(undefined, { notation: 'compact', maximumFra
 const ROUGH = new Intl.NumberFormat(undefined, { notation: 'compact', maximumFractionDigits: 0 });
 
 export const count = number => number === undefined ? '–' : WHOLE.format(number);
-export const short = number => number === undefined ? '–' : Math.abs(number) < 10000 ? WHOLE.format(number) : SHORT.format(number);
+export const short = number => number === undefined || number === null ? '–' : Math.abs(number) < 10000 ? WHOLE.format(number) : SHORT.format(number);
 
 /** Like `short`, with a decimal for small numbers. */
 export const fine = number => number === null ? '–' : number < 10 ? number.toLocaleString(undefined, { maximumFractionDigits: 1 }) : short(number);
@@ -93,11 +93,20 @@ export const isHere = it => it.has('acked') && !it.has('peer');
 /** Whether a member's own status is known, because it runs in this process or a peer reports it. */
 export const isSeen = member => member.get('here') || member.has('peer');
 
+/** Whether nothing is known of who reads the partition, because the group cannot be read. */
+export const hasUnknownOwner = it => it.get('state') === 'unknown' && !it.has('member') && !it.get('share')?.get('members').length;
+
 /** `1 member`, `3 members`. */
-export const counted = (number, noun) => `${count(number)} ${noun}${number === 1 ? '' : 's'}`;
+export const counted = (number, noun, plural = `${noun}s`) => `${count(number)} ${number === 1 ? noun : plural}`;
+
+/** The lag that `troupe groups describe` shows. It is higher than the page's own by what is handled and not committed yet. */
+export const lagFromCommit = it => (it.has('committed') && it.has('end') ? Math.max(0, it.get('end') - it.get('committed')) : undefined);
+
+/** A partition's records a second, marked if that is an estimate from its commits. */
+export const rateOf = it => (it.has('rate') ? `${it.has('acked') ? '' : '≈ '}${fine(it.get('rate'))}/s` : '–');
 
 /** A partition's lag, marked if it is an upper bound. */
-export const lagOf = it => `${isElsewhere(it) && it.get('lag') ? '≤ ' : ''}${count(it.get('lag'))}`;
+export const lagOf = it => (it.has('lag') ? `${isElsewhere(it) && it.get('lag') ? '≤ ' : ''}${count(it.get('lag'))}` : 'unknown');
 
 /** The age of the oldest lag among partitions that are all here, or all elsewhere. */
 export function ageOf(partitions) {

@@ -1,7 +1,7 @@
 // @ts-check
 // What the page shows of a partition's durable state.
 
-import { bytes, count, span } from './dom.js';
+import { bytes, counted, span } from './dom.js';
 
 /** The share of its limit from which a member's state is marked. */
 const NEARLY_FULL = 0.8;
@@ -52,7 +52,7 @@ export function durableWarnings(topic, partition) {
  * @returns {string[][]}
  */
 export function durableFacts(durable) {
-  const rows = [['Durable state', `${count(durable.get('entries'))} entries, ${bytes(durable.get('bytes'))}`]];
+  const rows = [['Durable state', `${counted(durable.get('entries'), 'entry', 'entries')}, ${bytes(durable.get('bytes'))}`]];
 
   const limit = durable.get('max_bytes');
   if (limit > 0) {
@@ -60,13 +60,13 @@ export function durableFacts(durable) {
     rows.push(['State of owner', `${bytes(used)} of ${bytes(limit)}, ${Math.floor((100 * used) / limit)}%`, used > NEARLY_FULL * limit ? 'warn' : '']);
   }
 
-  if (durable.has('remaining')) rows.push(['Restore', `${count(durable.get('remaining'))} offsets left`]);
+  if (durable.has('remaining')) rows.push(['Restore', `${counted(durable.get('remaining'), 'offset')} left`]);
   if (durable.has('timer')) {
     const wait = durable.get('source') ?? WAITS[durable.get('waits_for')] ?? durable.get('waits_for');
     rows.push(['Due timer', `${durable.get('timer')} has waited ${span(durable.get('overdue') * 1000)} for ${wait}`, 'warn']);
   }
 
-  if (durable.get('untimed')) rows.push(['Without record time', `${count(durable.get('untimed'))} records`, 'warn']);
+  if (durable.get('untimed')) rows.push(['Without record time', counted(durable.get('untimed'), 'record'), 'warn']);
   if (durable.get('changelog_lost')) rows.push(['Changelog', 'deleted or recreated: a restart loses the state', 'bad']);
   return rows;
 }

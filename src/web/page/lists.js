@@ -2,7 +2,7 @@
 
 import { lagCauseOf } from './bottlenecks.js';
 import { drawDiagram, duration, inOrder, shownName } from './diagram.js';
-import { ageOf, byId, bytes, chip, clock, count, el, isSeen, keep, lagOf, linkTo, reasons, short, span, text, trend } from './dom.js';
+import { ageOf, byId, bytes, chip, clock, count, counted, el, isSeen, keep, lagOf, linkTo, rateOf, reasons, short, span, text, trend } from './dom.js';
 import { now } from './live.js';
 import { RECORDS, readers, settingsOf } from './share.js';
 
@@ -76,9 +76,17 @@ function drawLaggards() {
     const few = lag < 100 && is === 'growing';
     return { like: words + few, make: () => el('span', { 'data-is': few ? 'steady' : is, class: 'trend' }, sign ? el('span', { 'aria-hidden': 'true' }, sign) : '', words || 'not known yet') };
   };
-  table(byId('laggards'), 'Partitions furthest behind', [['Partition'], ['Lag', 'number'], ['', 'wide'], ['Trend'], ['Cause'], ['Age'], ['Owner']], worst,
-    of => `${of.topic}/${of.number}`, of => [link(of), lagOf(of.it), bar(of.it.get('lag')), moves(of.it.get('trend'), of.it.get('lag')), lagCauseOf(of.it), ageOf([of.it]), owner(of.it.get('member'))],
-    view.isStale || view.group.get('health') === 'silent' ? 'The lag is unknown.' : 'No partition is behind.');
+  table(byId('laggards'), 'Partitions furthest behind', [['Partition'], ['Lag', 'number'], ['', 'wide'], ['Trend'], ['Rate', 'number'], ['Cause'], ['Age'], ['Owner']], worst,
+    of => `${of.topic}/${of.number}`, of => [link(of), lagOf(of.it), bar(of.it.get('lag')), moves(of.it.get('trend'), of.it.get('lag')), rateOf(of.it), lagCauseOf(of.it), ageOf([of.it]), owner(of.it.get('member'))],
+    withoutLaggards());
+}
+
+/** What can be said if no partition is known to have lag. */
+function withoutLaggards() {
+  const unknown = view.partitions.filter(of => !of.it.has('lag')).length;
+
+  if (view.isStale || view.group.get('health') === 'silent' || unknown === view.partitions.length) return 'The lag is unknown.';
+  return unknown ? `The lag of ${counted(unknown, 'partition')} is unknown, and the rest have none.` : 'No partition is behind.';
 }
 
 /** Draws local rebalances together with the joins and departures that explain them. */
@@ -105,7 +113,7 @@ function drawTimeline() {
     text(what.children[1], of.did);
     text(what.children[2], of.it.get('error') ?? '');
   });
-  note('timeline', found.length ? '' : all.length ? `None of ${count(all.length)} matches “${wanted}”.` : 'None yet.');
+  note('timeline', found.length ? '' : all.length ? `No entry matches “${wanted}”.` : 'None yet.');
 }
 
 function did(it) {
@@ -139,7 +147,7 @@ export function drawMembers(now) {
 function drawShareMembers() {
   const assigned = Map.groupBy(view.partitions.flatMap(of => readers(of.it)), id => id);
   table(byId('member-table'), 'Members of the share group', [['Member'], ['Health'], ['Session'], ['Partitions', 'number'], ['Records/s', 'number'], ['Details']], view.members, of => of.id,
-    of => [owner(of.id), health(of), isSeen(of.member) ? of.member.get('session')?.get('state') ?? 'unknown' : session(of), count(assigned.get(of.id)?.length ?? 0), rate(of), about(of)],
+    of => [owner(of.id), health(of), isSeen(of.member) && !view.isStale ? of.member.get('session')?.get('state') ?? 'unknown' : session(of), count(assigned.get(of.id)?.length ?? 0), rate(of), about(of)],
     'No members are known.');
 }
 
@@ -170,10 +178,11 @@ function about({ member }) {
 function lag({ member }, partitions) {
   const known = partitions.filter(of => of.it.has('lag'));
   const sum = known.reduce((total, of) => total + of.it.get('lag'), 0);
-  return known.length ? `${sum && !isSeen(member) ? '≤ ' : ''}${short(sum)}` : '–';
+  return known.length && !view.isStale ? `${sum && !isSeen(member) ? '≤ ' : ''}${short(sum)}` : '–';
 }
 
 function rate({ member }) {
+  if (view.isStale) return '–';
   if (isSeen(member)) return short(member.get('rate'));
   return member.has('committed_rate') ? `≈ ${short(member.get('committed_rate'))}` : '–';
 }
@@ -181,6 +190,7 @@ function rate({ member }) {
 const isWell = ({ member }) => !member.get('session') || member.get('session').get('state') === 'connected';
 
 function session({ member }) {
+  if (view.isStale) return 'unknown';
   const its = member.get('session');
   if (!its) {
     const since = member.get('since');
@@ -225,7 +235,7 @@ function drawActors() {
     child.querySelector('summary .chip').replaceWith(chip(of.mark, of.id));
     const actors = [...of.member.get('actors')].filter(([, actor]) => !actor.has('shared')).sort(byUrgency);
     const restarts = actors.reduce((sum, [, actor]) => sum + actor.get('restarts'), 0);
-    text(child.querySelector('summary .quiet'), `${actors.length} actors, ${count(restarts)} restart${restarts === 1 ? '' : 's'}`);
+    text(child.querySelector('summary .quiet'), `${counted(actors.length, 'actor')}, ${counted(restarts, 'restart')}`);
     // with many peers, only the members that somebody looks at are drawn
     if (!child.open) return;
     const answers = (name, actor) => {
@@ -240,7 +250,7 @@ function drawActors() {
     const load = actor => (actor.has('load') ? [duration(actor.get('load').get('wait_ms')), `${actor.get('load').get('busy_percent')}%`] : ['–', '–']);
     drawDiagram(child.children[1], of.member, view.group.has('share'));
     table(child.children[2], `Streams of ${of.id}`, [['Stream'], ['Queued', 'number'], ['Mean call', 'number'], ['Errors', 'number'], ['Retries', 'number'], ['Skipped', 'number'], ['Dead letters', 'number'], ['Handler restarts', 'number'], ['Restarts', 'number']], streams, ([name]) => name,
-      ([name, stream]) => [name, view.group.has('share') ? '–' : `${count(stream.get('chunks'))} chunks, ${bytes(stream.get('bytes'))}`, ...calls(stream.get('handler')), count(stream.get('skipped')), count(stream.get('dead_letters')), times(stream.get('restarts')), times(queueOf(name)?.get('restarts'))], 'No streams.');
+      ([name, stream]) => [name, view.group.has('share') ? '–' : `${counted(stream.get('chunks'), 'chunk')}, ${bytes(stream.get('bytes'))}`, ...calls(stream.get('handler')), count(stream.get('skipped')), count(stream.get('dead_letters')), times(stream.get('restarts')), times(queueOf(name)?.get('restarts'))], 'No streams.');
     table(child.children[3], `Actors of ${of.id}`, [['Actor'], ['Messages', 'number'], ['Waiting', 'number'], ['Mean wait', 'number'], ['Busy', 'number'], ['Response time', 'number'], ['Restarts', 'number'], ['Last panic']], actors, ([name]) => name,
       ([name, actor]) => [shownName(name), count(actor.get('handled')), count(actor.get('waiting')), ...load(actor), answers(name, actor), times(actor.get('restarts')), actor.get('panic') || '–'], 'No actors.');
     const brokers = [...of.member.get('brokers')].sort();

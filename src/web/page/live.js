@@ -1,6 +1,6 @@
 // The state of the groups, kept up to date by server-sent events.
 
-import { joined } from './dom.js';
+import { clock, joined } from './dom.js';
 
 /** Groups by key. Nested Maps make names such as `__proto__` safe. */
 export const groups = new Map();
@@ -10,8 +10,11 @@ export const groups = new Map();
  */
 export const samples = new Map();
 
-/** The connection: its state (`connecting`, `live`, `lost` or `ended`) and since when, the clock skew, and the last event's time. */
-export const link = { is: 'connecting', since: Date.now(), skew: 0, heard: 0 };
+/**
+ * The connection: its state (`connecting`, `live`, `lost`, `refused` or `ended`) and since when, the clock skew, the last event's
+ * time, and why the server has refused the page.
+ */
+export const link = { is: 'connecting', since: Date.now(), skew: 0, heard: 0, refusal: '' };
 
 const MOST_SAMPLES = 900;
 /** A hidden page disconnects after this long, because browsers allow few connections per server. */
@@ -46,6 +49,7 @@ export function follow(changed) {
 /** Whether the figures may no longer be true. A frozen process keeps its connections open, so only its silence shows it. */
 export function isStale() {
   if (link.is === 'ended') return false;
+  if (link.is === 'refused') return true;
   const isLost = link.is === 'lost' && Date.now() - link.since > RECONNECTION;
   return isLost || Date.now() - (link.heard || link.since) > SILENCE;
 }
@@ -80,7 +84,7 @@ function listen() {
     for (const [key, row] of Object.entries(rows)) {
       const totals = groups.get(key)?.get('totals');
       const handlers = ['call', 'errors', 'dead_letters', 'skipped'].map(name => totals?.get(name) ?? null);
-      add(key, completed(row, [totals?.get('lag_here'), totals?.get('records_elsewhere') ?? null], handlers));
+      add(key, completed(row, [totals?.get('lag_here') ?? null, totals?.get('records_elsewhere') ?? null], handlers));
     }
     heard();
   });
@@ -94,8 +98,20 @@ function listen() {
   // the browser reconnects by itself, except after an HTTP error
   its.addEventListener('error', () => {
     if (link.is !== 'ended') become('lost');
-    if (its.readyState === EventSource.CLOSED) setTimeout(() => events === its && listen(), 2000);
+    if (its.readyState === EventSource.CLOSED) afterHttpError(its);
   });
+}
+
+/** An `EventSource` does not tell its status, so another request finds out whether trying again can help. */
+async function afterHttpError(failed) {
+  const response = await fetch(route('history', {})).catch(() => null);
+  if (events !== failed) return;
+  if (![401, 403].includes(response?.status)) return void setTimeout(() => events === failed && listen(), 2000);
+
+  const { error } = await response.json().catch(() => ({ error: 'a proxy gives no reason' }));
+  link.refusal = response.status === 401 ? 'The server no longer accepts your login. Reload the page, and enter the current token.' : `The server refuses this page: ${error}.`;
+  rest();
+  become('refused');
 }
 
 function heard() {
@@ -115,6 +131,9 @@ function become(is) {
 
 /** The current time on the server's clock, which all timestamps use. */
 export const now = () => Date.now() - link.skew;
+
+/** The time of the last event, on the server's clock. */
+export const lastHeard = () => clock(link.heard - link.skew);
 
 /** A merge patch (RFC 7396) onto Maps. */
 export function merge(target, patch) {

@@ -1,13 +1,15 @@
 // The entry point: group selection, summary tiles, the attention list, the theme and the connection status.
 
-import { drawActions, startActions } from './actions.js';
 import { BAD, drawAttention } from './attention.js';
-import { ageOf, byId, bytes, clock, count, counted, el, isElsewhere, isHere, isSeen, keep, short, span, text, trend } from './dom.js';
-import { follow, groups, isStale, link, samples } from './live.js';
+import { drawCards, startCards } from './cards.js';
+import { ageOf, byId, bytes, clock, count, counted, el, hasUnknownOwner, isElsewhere, isHere, isSeen, keep, lagFromCommit, short, span, text, trend } from './dom.js';
+import { follow, groups, isStale, lastHeard, link, samples } from './live.js';
 import { drawDetail, drawPartitions, select, startPartitions } from './partitions.js';
 import { drawPlots, startPlots } from './plots.js';
 import { drawLists, drawMembers, startLists } from './lists.js';
 import { drawWording, readers, total } from './share.js';
+import { holdingStill } from './steady.js';
+import { drawUnlocking, startUnlocking } from './unlocking.js';
 
 /** How long the first sample may take, in milliseconds. */
 const FIRST_SAMPLE = 5000;
@@ -37,30 +39,35 @@ function view() {
 }
 
 /** Draws everything, or only the parts that show elapsed time. */
-function draw(all = true) {
+const draw = (all = true) => holdingStill(() => drawParts(all));
+
+function drawParts(all) {
   drawLink();
   if (!groups.has(shown)) shown = [...groups.keys()].sort(byKey)[0] ?? null;
   const now = view();
   document.body.classList.toggle('empty', !now);
   drawSwitch();
   if (!now) return;
-  drawAttention(now);
   if (!all && now.isStale === wasStale) {
+    drawAttention(now);
     drawDetail();
     return drawMembers(now);
   }
   wasStale = now.isStale;
   drawWording(now.group);
   drawTiles(now);
-  drawActions(now);
+  drawUnlocking();
+  drawCards(now);
+  // after the cards, because it leaves out the errors that they show
+  drawAttention(now);
   drawPartitions(now);
   drawPlots(now);
   drawLists(now);
 }
 
 function drawLink() {
-  const words = { connecting: 'connecting', live: 'live', stale: 'stale', lost: 'reconnecting', ended: 'ended' };
-  const is = isStale() && link.is !== 'lost' ? 'stale' : link.is;
+  const words = { connecting: 'connecting', live: 'live', stale: 'stale', lost: 'reconnecting', refused: 'refused', ended: 'ended' };
+  const is = isStale() && !['lost', 'refused'].includes(link.is) ? 'stale' : link.is;
   byId('link').dataset.is = is;
   text(byId('link-text'), words[is]);
   document.body.classList.toggle('stale', isStale() || is === 'ended');
@@ -78,7 +85,7 @@ function noticeOfLink() {
   }
 
   if (isStale()) {
-    const why = link.is === 'lost' ? `The connection to the server was lost at ${clock(link.since)}; reconnecting.` : 'The server sends nothing. Its process may be frozen, or its thread blocked.';
+    const why = whyStale();
     return link.heard ? `This page is stale. ${why} Showing data from ${lastHeard()}.` : why;
   }
 
@@ -86,8 +93,11 @@ function noticeOfLink() {
   return Date.now() - link.since > FIRST_SAMPLE ? 'No member of this process has responded.' : 'Waiting for the first sample, which is due within two seconds.';
 }
 
-/** The time of the last event, on the server's clock. */
-const lastHeard = () => clock(link.heard - link.skew);
+function whyStale() {
+  if (link.is === 'refused') return link.refusal;
+  if (link.is === 'lost') return `The connection to the server was lost at ${clock(link.since)}; reconnecting.`;
+  return 'The server sends nothing. Its process may be frozen, or its thread blocked.';
+}
 
 function drawSwitch() {
   const all = [...groups].sort(([a], [b]) => byKey(a, b));
@@ -127,11 +137,14 @@ function lagTile(group, partitions) {
   const delayed = sum(here.filter(it => !isDue(it)), 'lag');
   const whole = sum(known.filter(isDue), 'trend');
   const { is, sign, words } = trend(whole ?? sum(here.filter(isDue), 'trend'));
-  const more = words ? `${sign} ${words}${whole === undefined ? ' here' : ''}`.trim() : 'records';
-  return tile(`Lag of ${group.has('share') || (group.has('read') && !group.has('groupless')) ? 'the group' : 'this process'}`, bound + short(sum(known, 'lag')), more, is, [
+  const course = words && `${sign} ${words}${whole === undefined ? ' here' : ''}`.trim();
+  const more = known.length ? ['not handled yet', course].filter(Boolean).join(', ') : '';
+  const fromCommits = known.map(lagFromCommit).filter(lag => lag !== undefined);
+  return tile(`Lag of ${group.has('share') || (group.has('read') && !group.has('groupless')) ? 'the group' : 'this process'}`, known.length ? bound + short(sum(known, 'lag')) : 'unknown', more, is, [
     here.length && `${short(sum(here, 'lag'))} here, ${ageOf(here)}`,
     ofPeers.length && `${short(sum(ofPeers, 'lag'))} on peers, ${ageOf(ofPeers)}`,
     elsewhere.length && `${bound}${short(sum(elsewhere, 'lag'))} elsewhere, ${ageOf(elsewhere)}`,
+    fromCommits.length && `${short(fromCommits.reduce((all, lag) => all + lag))} not committed yet`,
     behind > 0 && `oldest record here: ${span(behind * 1000)}`,
     delayed && `${short(delayed)} waiting for a retry or a delay`,
     unowned && `${short(unowned)} unowned`,
@@ -151,9 +164,12 @@ function throughputTile(totals, isShared, isGroupless, isExact) {
 /** The owned partitions or, in red, only those that are down. */
 function partitionsTile(group, partitions) {
   const states = partitions.map(of => of.it.get('state')).filter(Boolean);
+  const unknown = partitions.filter(of => hasUnknownOwner(of.it)).length;
+  if (unknown === partitions.length && !group.has('read') && !group.has('groupless')) return tile('Partitions', 'unknown', 'none is read in this process');
+
   const [word, unowned] = group.has('share')
     ? ['assigned', partitions.filter(of => readers(of.it).length === 0).length]
-    : ['owned', states.filter(state => ['unowned', 'rebalancing'].includes(state)).length];
+    : ['owned', unknown + states.filter(state => ['unowned', 'rebalancing'].includes(state)).length];
   const locked = group.has('share') && `records locked here: ${count(total(partitions, 'locked'))}`;
   const owned = `${count(partitions.length - unowned)} of ${count(partitions.length + group.get('left_out'))}`;
   const down = states.filter(state => BAD.includes(state)).length;
@@ -251,16 +267,16 @@ const drawAgain = () => groups.size > 0 && draw();
 
 /** Selects the partition in a fragment such as `#partition=orders%2F7`. */
 function goTo() {
-  const [, name, value] = location.hash.match(/^#(\w+)=(.*)$/) ?? [];
-  if (name !== 'partition') return;
-  const [, topic, number] = decodeURIComponent(value).match(/^(.*)\/(\d+)$/s) ?? [];
+  const value = new URLSearchParams(location.hash.slice(1)).get('partition');
+  const [, topic, number] = value?.match(/^(.*)\/(\d+)$/s) ?? [];
   if (topic !== undefined) select(topic, Number(number));
 }
 
 startTheme();
-startPartitions();
+startPartitions(drawAgain);
 startPlots();
-startActions(drawAgain);
+startUnlocking(drawAgain);
+startCards(drawAgain);
 startLists(() => draw());
 byId('group').addEventListener('change', event => {
   shown = event.target.value;

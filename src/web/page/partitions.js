@@ -1,12 +1,14 @@
 // The partition map, coloured by owner or lag, and the details of the selected partition.
 
-import { drawPause } from './actions.js';
 import { lagCauseOf } from './bottlenecks.js';
-import { ageOf, byId, chip, clock, count, el, joined, keep, lagOf, letter, linkTo, look, short, span, text, tiny, trend } from './dom.js';
+import { goToCard } from './cards.js';
+import { ageOf, byId, chip, clock, count, counted, el, hasUnknownOwner, joined, keep, lagFromCommit, lagOf, letter, linkTo, look, rateOf, short, span, text, tiny, trend } from './dom.js';
 import { durableFacts } from './durable.js';
-import { history, now } from './live.js';
+import { history, lastHeard, now } from './live.js';
+import { PauseControl } from './pauses.js';
 import { Plot } from './plots.js';
 import { RECORDS, readBy, readers } from './share.js';
+import { hasActions } from './unlocking.js';
 
 /** `{topic, number}`, and the rows of time and lag that are plotted. */
 let selected = null;
@@ -15,6 +17,9 @@ let view = null;
 /** The member whose partitions are highlighted. */
 let lit = null;
 const plot = new Plot({ name: 'Lag of the partition', short: true });
+/** The `PauseControl` of the selected partition. */
+let pause = null;
+let redrawPage = () => {};
 
 /** Ten minutes, like the server's history of a partition. */
 const MOST_ROWS = 300;
@@ -23,7 +28,9 @@ const same = (a, b) => a && b && a.topic === b.topic && a.number === b.number;
 const find = of => view?.partitions.find(other => same(other, of));
 const colour = () => document.querySelector('input[name=colour]:checked').value;
 
-export function startPartitions() {
+export function startPartitions(redraw) {
+  redrawPage = redraw;
+  byId('find').addEventListener('input', () => sayNotFound(''));
   byId('find-form').addEventListener('submit', event => {
     event.preventDefault();
     search(byId('find').value);
@@ -39,19 +46,28 @@ export function startPartitions() {
 /** Selects the partition that matches `7`, `orders 7`, `orders/7` or `orders-7`. */
 function search(words) {
   const [, name, number] = words.trim().match(/^(.*?)[\s/-]*(\d+)$/s) ?? [];
-  if (number === undefined) return say(`Enter a partition number, such as 7, or a topic and a number.`);
+  if (number === undefined) return sayNotFound('Enter a partition number, such as 7, or a topic and a number.');
   const of = it => it.number === Number(number);
   const found = view?.partitions.find(it => of(it) && it.topic === (name || selected?.topic))
     ?? view?.partitions.find(it => of(it) && (!name || it.topic.includes(name)));
-  if (!found) return say(`There is no partition ${words}`);
+  if (!found) return sayNotFound(`This group has no partition “${words.trim()}”.`);
   select(found.topic, found.number);
 }
 
 const say = words => text(byId('said'), words);
+const sayNotFound = words => text(byId('not-found'), words);
+
+/** `owned by billing_a`, with `name` for the member. */
+function holderOf(it, name) {
+  if (hasUnknownOwner(it)) return 'owner unknown';
+  if (it.has('share')) return readBy(it);
+  return it.has('member') ? `owned by ${name}` : 'not owned';
+}
 
 /** Shows a partition's details, and makes its cell the map's tab stop. */
 export function select(topic, number, focus = true) {
-  if (!find({ topic, number })) return;
+  if (!find({ topic, number })) return sayNotFound(`This group has no partition “${topic} ${number}”.`);
+  sayNotFound('');
   if (!same(selected, { topic, number })) {
     selected = { topic, number };
     rows = [];
@@ -63,7 +79,7 @@ export function select(topic, number, focus = true) {
   if (focus) cell?.focus();
   const { it } = find(selected);
   const since = it.get('since') === undefined ? '' : `, since ${clock(it.get('since'))}`;
-  say(`${topic} ${number}: ${it.has('share') ? readBy(it) : it.get('member') ? `owned by ${it.get('member')}` : 'not owned'}${since}, lag ${count(it.get('lag'))}`);
+  say(`${topic} ${number}: ${holderOf(it, it.get('member'))}${since}, lag ${lagOf(it)}`);
 }
 
 async function loadLag(of) {
@@ -137,13 +153,14 @@ function drawMap() {
   const tabbed = selected ?? view.partitions[0];
   keep(byId('map'), [...topics], ([topic]) => topic, make, (child, [, all]) => {
     const [title, cells] = child.children;
-    text(title.lastElementChild, `${count(all.length)} partition${all.length === 1 ? '' : 's'}`);
+    text(title.lastElementChild, counted(all.length, 'partition'));
     cells.classList.toggle('small', all.length > 48);
     keep(cells, all, of => of.number, makeCell, (cell, of) => drawCell(cell, of, worst, tabbed));
   });
-  let none = byId('map').querySelector('.none');
-  if (view.partitions.length) none?.remove();
-  else if (!none) byId('map').append(el('p', { class: 'none quiet' }, 'No partitions: no member subscribes to an existing topic.'));
+  if (view.partitions.length > 0) return;
+
+  const why = view.group.has('read') ? 'No partitions: no member subscribes to an existing topic.' : 'No partition is known yet.';
+  byId('map').append(el('p', { class: 'none quiet' }, why));
 }
 
 function makeCell({ topic, number }) {
@@ -157,7 +174,7 @@ function drawCell(cell, of, worst, tabbed) {
   const mark = view.marks.get(member);
   const state = it.get('state') ?? '';
   const byLag = it.has('share') || colour() === 'lag';
-  const holder = it.has('share') ? readBy(it) : member ? `owned by ${letter(mark)} ${member}` : 'not owned';
+  const holder = holderOf(it, `${letter(mark)} ${member}`);
   const lag = it.get('lag');
   const heat = lag ? Math.ceil(8 * Math.sqrt(lag / worst)) : 0;
   const picked = same(selected, of);
@@ -189,20 +206,37 @@ export function drawDetail() {
   const name = JSON.stringify([topic, number]);
   if (panel.dataset.of !== name) {
     panel.dataset.of = name;
-    panel.replaceChildren(el('h3', { id: 'detail-title' }, `${topic} ${number}`), el('dl', {}), el('div', { class: 'buttons' }), el('div', { class: 'plot small' }));
+    pause = new PauseControl(redrawPage);
+    const toRecord = el('button', { type: 'button', class: 'plain to-record', click: () => goToCard(find(selected)) }, 'Go to its record');
+    // the buttons come before the facts, whose height changes
+    panel.replaceChildren(el('h3', { id: 'detail-title' }, `${topic} ${number}`), pause.item, toRecord, el('dl', {}), el('div', { class: 'plot small' }));
     plot.place(panel.lastElementChild);
   }
   const at = view.group.get('at');
   if (it.has('lag') && (rows.at(-1)?.[0] ?? 0) < at) rows = [...rows.slice(1 - MOST_ROWS), [at, it.get('lag')]];
-  keep(panel.children[1], facts(it), ([title]) => title, ([title]) => el('div', {}, el('dt', {}, title), el('dd')), (row, [, value, is, mark]) => {
+  keep(panel.querySelector('dl'), view.isStale ? staleFacts(it) : facts(it), ([title]) => title, ([title]) => el('div', {}, el('dt', {}, title), el('dd')), (row, [, value, is, mark]) => {
     const dd = row.lastElementChild;
     row.dataset.is = is ?? '';
     if (dd.like === value + mark) return;
     dd.like = value + mark;
     dd.replaceChildren(...[mark !== undefined && chip(mark, value), el('span', {}, value)].filter(Boolean));
   });
-  drawPause(panel.children[2], view.group, of);
+  pause.draw(view, of);
+  panel.querySelector('.to-record').hidden = !hasActions || !it.has('held');
   plot.draw([{ rows, index: 1, name: 'lag' }], short);
+}
+
+/** What is left to say of a partition while the page is stale. */
+function staleFacts(it) {
+  const last = [it.get('state') ?? 'active', holderOf(it, it.get('member')), `lag ${lagOf(it)}`];
+  return [['State', 'unknown: this page is stale', 'bad'], [`At ${lastHeard()}`, last.join(', ')]];
+}
+
+/** Why a partition's state is unknown. */
+function whyUnknown(it) {
+  if (view.group.has('last_read') && !it.has('member')) return 'the group cannot be read';
+  const isSilent = view.group.get('members').get(it.get('member'))?.get('health') === 'silent';
+  return isSilent ? 'its owner does not respond' : 'it is read in a process that this page cannot see';
 }
 
 function facts(it) {
@@ -211,19 +245,22 @@ function facts(it) {
   const lag = lagOf(it) + (moves.words ? `, ${moves.words}` : '');
   const state = it.get('state');
   const share = it.get('share');
-  const all = [share ? ['Read by', readers(it).map(id => letter(view.marks.get(id))).sort().join(', ') || 'no member'] : ['Owner', member || 'none', member ? '' : 'bad', view.marks.get(member)]];
+  const nobody = hasUnknownOwner(it) ? 'unknown' : share ? 'no member' : 'none';
+  const all = [share ? ['Read by', readers(it).map(id => letter(view.marks.get(id))).sort().join(', ') || nobody] : ['Owner', member || nobody, member ? '' : 'bad', view.marks.get(member)]];
   const host = view.group.get('members').get(member)?.get('host');
   if (host) all.push(['Host', host]);
   const thread = it.get('thread');
   if (thread) all.push(['Thread', thread.startsWith(`${member}-`) ? thread.slice(member.length + 1) : thread]);
   if (it.has('since')) all.push(['Since', `${clock(it.get('since'))}, for ${span(now() - it.get('since'))}`]);
   if (it.has('due')) all.push(['State', `delayed: its next record is due in ${span(it.get('due') - now())}`]);
-  else if (state === 'unknown') all.push(['State', 'unknown: it is read in a process that this page cannot see']);
+  else if (state === 'unknown') all.push(['State', `unknown: ${whyUnknown(it)}`]);
   else all.push(['State', state || 'active', state ? 'bad' : '']);
   if (state && !['unknown', 'standstill'].includes(state) && share?.has('reporter')) all.push(['In member', share.get('reporter'), '', view.marks.get(share.get('reporter'))]);
   if (it.has('stands_at')) all.push(['Held', `at offset ${it.get('stands_at')}${it.has('stands_since') ? `, for ${span(now() - it.get('stands_since'))}` : ''}`, 'bad']);
   if (it.get('why')) all.push(['Reason', it.get('why'), 'bad']);
-  all.push(['Lag', lag, moves.is === 'growing' && it.get('lag') >= 100 && !it.has('due') ? 'warn' : '']);
+  all.push(['Rate', rateOf(it)]);
+  all.push([it.has('acked') ? 'Lag, not handled' : 'Lag', lag, moves.is === 'growing' && it.get('lag') >= 100 && !it.has('due') ? 'warn' : '']);
+  if (it.has('acked') && lagFromCommit(it) !== undefined) all.push(['Lag, not committed', `${count(lagFromCommit(it))}, as in troupe groups describe`]);
   if (it.has('lag_cause')) all.push(['Cause of lag', lagCauseOf(it), 'warn']);
   if (it.get('behind')) all.push(['Oldest record', span(it.get('behind') * 1000)]);
   if (member && it.has('lag')) all.push(['Age of lag', ageOf([it])]);

@@ -1,6 +1,6 @@
 // What the page says about a share group, whose partitions have several readers and neither owners nor commits.
 
-import { count, span, text } from './dom.js';
+import { count, counted, span, text } from './dom.js';
 
 /** The titles and fields of what this process has done with a partition's records. */
 export const RECORDS = [
@@ -12,7 +12,7 @@ export const RECORDS = [
 export const readers = it => it.get('share').get('members');
 
 /** `read by 2 members`. */
-export const readBy = it => `read by ${count(readers(it).length)} member${readers(it).length === 1 ? '' : 's'}`;
+export const readBy = it => `read by ${counted(readers(it).length, 'member')}`;
 
 /** The sum of one of the `RECORDS`. */
 export const total = (partitions, name) => partitions.reduce((sum, of) => sum + (of.it.get('share').get(name) ?? 0), 0);
@@ -40,7 +40,7 @@ export function settingsOf(share) {
 /** The warnings that the brokers may drop records. */
 export function risksOf(share, partitions) {
   const last = total(partitions, 'last_deliveries');
-  const limit = share.has('delivery_limit') ? `${share.get('delivery_limit')} deliveries` : 'its last delivery';
+  const limit = share.has('delivery_limit') ? counted(share.get('delivery_limit'), 'delivery', 'deliveries') : 'its last delivery';
   return [
     last > 0 && `${count(last)} record${last === 1 ? ' has' : 's have'} reached the last delivery`,
     // a member knows the lock's duration only after it has read the group's settings

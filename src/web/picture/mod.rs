@@ -12,6 +12,7 @@
 mod actor;
 mod durable;
 mod fault;
+mod log_ends;
 mod member;
 mod other_processes;
 mod partition;
@@ -56,6 +57,8 @@ pub(super) struct Observed<'a> {
     pub(super) ended: Option<i64>,
     /// Whether the last sample timed out.
     pub(super) silent: bool,
+    /// Whether the group can no longer be read, so that the observation's view is an old one.
+    pub(super) is_view_outdated: bool,
 }
 
 /// What tells groups apart on the page.
@@ -124,6 +127,9 @@ pub(super) struct Group {
     /// When the group was read; absent if members in other processes are unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) read: Option<i64>,
+    /// When the group was last read, if that no longer succeeds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) last_read: Option<i64>,
     /// The errors of the group view.
     pub(super) unread: Vec<String>,
     /// The topics that members of this process name and do not find.
@@ -197,11 +203,13 @@ impl GivenUp {
 /// Sums over the group.
 #[derive(Serialize, Default, Clone, Copy, PartialEq, Debug)]
 pub(super) struct Totals {
-    /// The sum of the known lags.
-    pub(super) lag: i64,
+    /// The sum of the known lags; absent if none is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lag: Option<i64>,
     /// The part of `lag` that this process's members own. The rest is reported by peers, or measured from
     /// commits.
-    pub(super) lag_here: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lag_here: Option<i64>,
     /// Records that members in other processes deliver each second or, if no peer reports that, commit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) records_elsewhere: Option<f64>,
@@ -282,6 +290,15 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
         for member in system.observation.status.members() {
             local.extend(member_ids(member).map(|id| (id, &*member.consumer_id)));
         }
+
+        // A member that has lost its session has forgotten the id under which the last view lists it.
+        let Observation { status, group } = system.observation;
+        for listed in group.iter().flat_map(|view| &view.members).filter(|listed| listed.is_own) {
+            let is_consumer_id = status.members().iter().any(|member| member.consumer_id == listed.id);
+            if !is_consumer_id {
+                local.entry(&listed.id).or_insert(&status.consumer_id);
+            }
+        }
     }
 
     let mut picture = Picture::new();
@@ -344,8 +361,10 @@ impl Group {
             _ => None,
         };
 
-        if let Some(view) = group {
-            self.add_view(view, local);
+        match group {
+            Some(view) if system.is_view_outdated => self.add_outdated_view(view),
+            Some(view) => self.add_view(view, local),
+            None => {}
         }
         self.merge_health(system);
         for member in &members {
@@ -356,6 +375,10 @@ impl Group {
         partition::add_open_transactions(&mut self.topics, &members, status.taken_ms);
         durable::add_states(&mut self.topics, &members);
         partition::add_ages(&mut self.topics, &members, at - status.taken_ms);
+        if let Some(view) = group.as_ref().filter(|_| !system.is_view_outdated) {
+            log_ends::take_newer(&mut self.topics, view, at);
+        }
+        log_ends::forget_outdated(&mut self.topics);
     }
 
     /// Adds the members and the partitions that the group view lists.
@@ -369,6 +392,18 @@ impl Group {
         match self.share {
             Some(_) => share::add_view(&mut self.topics, view, local),
             None => partition::add_foreign(&mut self.topics, view, local),
+        }
+    }
+
+    /// Adds only the names of the view's partitions. Their owners and figures may have changed.
+    fn add_outdated_view(&mut self, view: &GroupView) {
+        self.last_read = self.last_read.max(Some(view.taken_ms));
+
+        for listed in &view.partitions {
+            let share = self.share.as_ref().map(|_| share::Sharing::default());
+            let unknown = Partition { state: State::Unknown, share, ..Partition::default() };
+
+            self.topics.entry(listed.topic.clone()).or_default().entry(listed.partition).or_insert(unknown);
         }
     }
 
@@ -436,11 +471,11 @@ impl Group {
 
     fn sum_lags(&mut self) {
         let lags = self.partitions().map(|partition| partition.lag);
-        self.totals.lag = total_lag(lags).unwrap_or(0);
+        self.totals.lag = total_lag(lags);
 
         // Only the partitions that this process owns have an acknowledged position.
         let lags_here = self.partitions().map(|partition| partition.acked.and(partition.lag));
-        self.totals.lag_here = total_lag(lags_here).unwrap_or(0);
+        self.totals.lag_here = total_lag(lags_here).or(self.totals.lag.map(|_| 0));
     }
 
     /// Drops the partitions beyond [`MOST_PARTITIONS`].

@@ -238,5 +238,5 @@ fn update_totals(group: &mut Group) {
         others.map(|member| if has_own_status(member) { Some(member.rate) } else { member.committed_rate });
     // a sum with an unknown part is unknown
     group.totals.records_elsewhere = rates.sum();
-    group.totals.lag = total_lag(group.partitions().map(|partition| partition.lag)).unwrap_or(0);
+    group.totals.lag = total_lag(group.partitions().map(|partition| partition.lag));
 }

@@ -46,10 +46,10 @@ pub(in crate::web) struct Partition {
     /// peer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) behind: Option<u64>,
-    /// Records committed each second by an owner in another process.
-    #[serde(skip)]
+    /// The offsets that are acknowledged each second or, by an owner in another process, committed.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) rate: Option<f64>,
-    /// By how much the lag grows each second, over the last minute.
+    /// By how much the lag grows each second, over the last seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) trend: Option<f64>,
     /// Present while the lag lasts, if the partition is read in this process or by a peer.

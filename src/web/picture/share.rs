@@ -139,6 +139,7 @@ pub(super) fn add_reported(partition: &mut Partition, reported: &Partition) {
             lag: partition.lag.or(reported.lag),
             end: partition.end.max(reported.end),
             trend: partition.trend,
+            rate: partition.rate,
             still_since: partition.still_since,
             ..reported.clone()
         };

@@ -44,6 +44,24 @@ async fn a_page_that_falls_behind_gets_the_full_state(server: Server) {
     assert_eq!(next_events(body.as_mut()).await.unwrap()[0].0, "picture");
 }
 
+#[actix::test]
+async fn a_process_that_was_frozen_sends_nothing_from_before_that() {
+    tokio::time::pause();
+    let system = System::new("g", "t");
+    let app = app!(Server::ActixWeb, "", system.dashboard());
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let samples = system.asked.load(Ordering::SeqCst);
+
+    // The request reaches the history before its overdue timer fires.
+    let mut body = Box::pin(get!(app, "/events").into_body());
+    let (_, first) =
+        tokio::join!(biased; tokio::time::advance(Duration::from_secs(60)), next_events(body.as_mut()));
+
+    let (name, picture) = first.unwrap().remove(0);
+    assert_eq!(name, "picture");
+    assert!(picture["0"]["members"]["g_a"]["records"].as_u64() >= Some(samples), "{picture}");
+}
+
 async fn shutdown_ends_event_streams_and_sampling(server: Server) {
     tokio::time::pause();
     let system = System::new("g", "t");

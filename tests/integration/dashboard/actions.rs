@@ -96,8 +96,10 @@ impl Service {
     }
 }
 
+/// Waits for an element, and clicks it. A button has its `data-action` only while it is offered.
 pub async fn click(browser: &Browser, selector: &str) {
-    browser.client.find(Locator::Css(selector)).await.unwrap().click().await.unwrap();
+    let find = async || browser.client.find(Locator::Css(selector)).await.map_err(|error| error.to_string());
+    until_async(selector, find).await.click().await.unwrap();
 }
 
 pub async fn unlock(browser: &Browser, token: &str) {
@@ -111,14 +113,13 @@ pub async fn unlock(browser: &Browser, token: &str) {
 async fn clear_the_records(service: &Service, browser: &Browser, base: &str, page: &str) {
     let Service { name, cluster, member, .. } = service;
     let card = async |offset: i64| {
-        // the card of a record that is still being retried is replaced when its partition stops
         let parts = [
             &format!("{name} 0 at offset {offset} failed"),
             &format!("order-{offset}"),
             MARKUP,
             "Dead-letter to",
         ];
-        browser.until_text("#held", &parts).await;
+        browser.until_text("#held > li:not(.finished)", &parts).await;
     };
     // credentials in the URL answer the login dialog
     browser.open(&format!("{}{page}", base.replace("//", "//any:reader@"))).await;
@@ -126,7 +127,7 @@ async fn clear_the_records(service: &Service, browser: &Browser, base: &str, pag
     let locked = browser.until_text("#held", &["at offset 100", "Enter the action token"]).await;
     assert!(!locked.contains("order-100"), "{locked}");
     unlock(browser, "reader").await;
-    browser.until_text("#action-outcome", &["was not accepted"]).await;
+    browser.until_text("#unlock-outcome", &["was not accepted"]).await;
     browser.forget_log().await;
     unlock(browser, TOKEN).await;
     card(BAD[0]).await;
@@ -147,7 +148,8 @@ async fn clear_the_records(service: &Service, browser: &Browser, base: &str, pag
     browser.client.accept_alert().await.unwrap();
     card(BAD[2]).await;
     click(browser, "[data-action=dead-letter]").await;
-    browser.until_text("#action-outcome", &["at offset 300 is dead-lettered"]).await;
+    browser.client.accept_alert().await.unwrap();
+    browser.until_text("#held", &["at offset 300 is dead-lettered"]).await;
     card(BAD[3]).await;
 
     click(browser, ".cell").await;

@@ -1,4 +1,4 @@
-//! A headless Chromium, driven by keyboard.
+//! A headless Chromium, driven by keyboard and mouse.
 //!
 //! The browser and its driver exit with the test process (`troupe_cluster::Process`) and connect only to loopback.
 
@@ -7,7 +7,9 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use fantoccini::actions::{InputSource, KeyAction, KeyActions};
+use fantoccini::actions::{
+    InputSource, KeyAction, KeyActions, MOUSE_BUTTON_LEFT, MouseActions, PointerAction,
+};
 use fantoccini::wd::WebDriverCompatibleCommand;
 use fantoccini::{Client, ClientBuilder};
 use serde_json::{Map, Value, json};
@@ -138,6 +140,27 @@ impl Browser {
             actions.then(KeyAction::Down { value }).then(KeyAction::Up { value })
         };
         let actions = keys.chars().fold(KeyActions::new("keys".to_owned()), press);
+        self.client.perform_actions(actions).await.unwrap();
+    }
+
+    /// Scrolls an element to the middle of the screen, if it is outside, and returns its centre.
+    pub async fn centre_of(&self, selector: &str) -> (f64, f64) {
+        let script = format!(
+            "const element = document.querySelector({});
+             if (element.getBoundingClientRect().bottom > innerHeight - 100) element.scrollIntoView({{ block: 'center' }});
+             const box = element.getBoundingClientRect();
+             return [box.x + box.width / 2, box.y + box.height / 2].map(Math.round)",
+            json!(selector)
+        );
+        serde_json::from_value(self.eval(&script).await).unwrap()
+    }
+
+    /// Clicks whatever is at this point of the screen.
+    pub async fn click_at(&self, (x, y): (f64, f64)) {
+        let actions = MouseActions::new("mouse".to_owned())
+            .then(PointerAction::MoveTo { duration: None, x, y })
+            .then(PointerAction::Down { button: MOUSE_BUTTON_LEFT })
+            .then(PointerAction::Up { button: MOUSE_BUTTON_LEFT });
         self.client.perform_actions(actions).await.unwrap();
     }
 

@@ -99,3 +99,29 @@ async fn a_browser_that_logs_in_with_the_token_gets_events_and_history() {
     }
     browser.end(server).await;
 }
+
+#[actix::test]
+async fn a_page_that_the_next_process_refuses_says_why() {
+    let open = || Dashboard::new([fixture().source()]);
+    let with_token = open().with_token("another").unwrap();
+    let for_other_host = open().with_allowed_hosts(["ops.example"]).unwrap();
+
+    let browser = Browser::start().await;
+    for (dashboard, cause) in
+        [(for_other_host, "with_allowed_hosts"), (with_token, "no longer accepts your login")]
+    {
+        let server = Server::without_login(open());
+        browser.open(&server.page()).await;
+        browser.until_text("#link", &["live"]).await;
+
+        let port = server.port;
+        server.stop().await;
+        let server = Server::listen(dashboard, Some(port), None);
+        let banner = browser.until_text("#banner", &[cause]).await;
+        assert!(!banner.contains("connection"), "{banner}");
+        server.stop().await;
+    }
+
+    browser.forget_log().await;
+    browser.close().await;
+}

@@ -32,7 +32,8 @@ impl Server {
         Self::listen(dashboard, None, None)
     }
 
-    fn listen(dashboard: Dashboard, port: Option<u16>, login: Option<HeaderValue>) -> Self {
+    /// `login` is added to each request that has no `Authorization`.
+    pub fn listen(dashboard: Dashboard, port: Option<u16>, login: Option<HeaderValue>) -> Self {
         let port = port.unwrap_or_else(|| troupe_cluster::free_port().unwrap());
         let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
         let shown = dashboard.clone();

@@ -61,11 +61,11 @@ async fn an_operator_sees_the_locks_of_a_share_group_and_clears_its_stopped_reco
     assert!(other.shutdown().await.is_complete());
 
     click(&browser, "[data-action=retry]").await;
-    browser.until_text("#action-outcome", &["at offset 2 was retried, and has failed again"]).await;
+    browser.until_text("#held", &["at offset 2 was retried, and has failed again"]).await;
 
     IS_REPAIRED.store(true, SeqCst);
     click(&browser, "[data-action=retry]").await;
-    browser.until_text("#action-outcome", &["at offset 2 no longer holds up"]).await;
+    browser.until_text("#held", &["at offset 2 no longer holds up"]).await;
     produce(&["hopeless"]);
     browser.until_text("#held", &["at offset 3 failed", "hopeless"]).await;
     click(&browser, "[data-action=skip]").await;

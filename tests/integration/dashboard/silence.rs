@@ -4,8 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
+use kafka_troupe::Subscription;
+use kafka_troupe::testkit::TestCluster;
 use kafka_troupe::web::{Dashboard, Source};
 
+use crate::dashboard::actions::click;
 use crate::dashboard::browser::Browser;
 use crate::dashboard::fixture::Fixture;
 use crate::dashboard::server::Server;
@@ -43,11 +46,13 @@ async fn a_page_without_events_is_stale_until_they_return() {
     let server = Server::start(Dashboard::new([source]), None);
     let browser = Browser::visit(&server).await;
     browser.until_text("body", &["live", "healthy", "No problems"]).await;
+    click(&browser, ".cell").await;
 
     is_frozen.store(true, SeqCst);
     browser.until_text("#link", &["stale"]).await;
     browser.until_text("#banner", &["This page is stale", "Showing data from"]).await;
     browser.until_text("#tiles", &["unknown", "no data since"]).await;
+    browser.until_text("#detail", &["unknown: this page is stale"]).await;
     assert_nothing_reassures(&browser).await;
     browser.shoot("stale").await;
 
@@ -97,4 +102,32 @@ async fn a_member_that_has_never_responded_needs_attention() {
 
     browser.end(alone).await;
     beside_another.stop().await;
+}
+
+#[actix::test]
+async fn without_its_broker_a_member_has_no_known_lag_and_no_double() {
+    let cluster = TestCluster::without_zookeeper(1).topic("orders", 2);
+    let config = cluster.config("billing").property("session.timeout.ms", "6000").build().unwrap();
+    let orders = Subscription::topic("orders").handle_async(async |_| anyhow::Ok(()));
+    let member = cluster.builder(config).subscription(orders).start().await.unwrap();
+
+    let server = Server::start(Dashboard::new([member]), None);
+    let browser = Browser::visit(&server).await;
+    browser.until_text("body", &["healthy", "No partition is behind", "1 in this process"]).await;
+    browser
+        .eval("window.most = 0; setInterval(() => { most = Math.max(most, legend.children.length); }, 100)")
+        .await;
+
+    cluster.stop_broker(0);
+    browser.until_text("#attention", &["The group could not be read since"]).await;
+    browser.until_text("#laggards", &["The lag is unknown"]).await;
+    browser.until_text(".tile:nth-child(3) .value", &["unknown"]).await;
+    assert_nothing_reassures(&browser).await;
+    browser.shoot("without-broker").await;
+    assert_eq!(browser.eval("return most").await, 1, "the most members that the page has shown");
+
+    cluster.start_broker(0);
+    browser.until_text("body", &["healthy", "No partition is behind"]).await;
+    browser.check_requests().await;
+    browser.end(server).await;
 }

@@ -316,3 +316,47 @@ async fn a_failing_writer_needs_attention_and_a_waiting_retry_does_not() {
     browser.check_requests().await;
     browser.end(server).await;
 }
+
+#[actix::test]
+async fn a_partition_has_its_rate_and_both_lags_and_a_search_in_vain_says_so() {
+    let server = serve([billing()]);
+    let browser = open(&server).await;
+
+    browser.eval("location.hash = 'partition=%E0%A4%A/3'").await;
+    browser.until_text("#not-found", &["has no partition"]).await;
+    browser.tab_to("#find").await;
+    browser.type_keys("orders 99\u{e007}").await;
+    browser.until_text("#not-found", &["has no partition “orders 99”"]).await;
+
+    browser.type_keys("\u{e003}\u{e003}3\u{e007}").await;
+    let parts = ["orders 3", "Rate\n5,8", "Lag, not handled", "Lag, not committed", "troupe groups describe"];
+    browser.until_text("#detail", &parts).await;
+    assert_eq!(browser.text("#not-found").await, "");
+
+    browser.check_requests().await;
+    browser.end(server).await;
+}
+
+#[actix::test]
+async fn on_a_phone_a_long_error_hides_no_other_problem_and_a_lag_has_its_label() {
+    let mut fixture = ill_billing();
+    fixture.change = |status, view| {
+        ill(status, view);
+        status.halted[0].why = "the order has no customer; ".repeat(100);
+    };
+    let server = serve([fixture]);
+    let browser = open(&server).await;
+    browser.screen(390, 844, true).await;
+    browser.until_text("#attention", &["Show all"]).await;
+    browser.shoot("long-error-phone").await;
+
+    let tallest = "return Math.max(...[...attention.querySelectorAll('.words')].map(it => it.offsetHeight))";
+    assert!(browser.eval(tallest).await.as_u64() < Some(80));
+    let label = "return getComputedStyle(document.querySelector('td[data-name=Lag]'), '::before').content";
+    assert_eq!(browser.eval(label).await, r#""Lag ""#);
+
+    browser.tab_to("#attention li:has([href$='orders%2F2']) button").await;
+    browser.type_keys("\u{e007}").await;
+    assert!(browser.eval(tallest).await.as_u64() > Some(500));
+    browser.end(server).await;
+}

@@ -53,7 +53,13 @@ impl Watched {
         let mut observation = Observation::from(self.member.status().await.unwrap());
         observation.group = self.member.group().await.ok();
 
-        let observed = Observed { cluster: "memory", observation: &observation, ended: None, silent: false };
+        let observed = Observed {
+            cluster: "memory",
+            observation: &observation,
+            ended: None,
+            silent: false,
+            is_view_outdated: false,
+        };
         let mut groups = picture(observation.status.taken_ms, &[Some(observed)], &mut Keys::new());
         let group = groups.get_mut("0").unwrap();
 

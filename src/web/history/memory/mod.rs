@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::actors::ActorLoads;
 use super::commits::{Commits, TREND_LEAST_MS, TREND_MS, round};
 use super::lags::LastingLags;
+use super::rates::PartitionRates;
 use crate::web::picture::{Change, Counts, Group, Problem, Problems, Rebalance, Reported, Totals};
 
 /// The most samples of the totals, which last half an hour.
@@ -21,6 +22,8 @@ const REBALANCES: usize = 300;
 const ERRORS: usize = 200;
 /// Errors that one sample may add, so that a burst after a broker failure does not evict its cause.
 const ERRORS_AT_ONCE: usize = 100;
+/// If a lag has not risen in this many samples, only they make its trend.
+const CALM_SAMPLES: usize = 3;
 /// The lag of a partition in a sample that lacks it. An `Option` would double the memory of the lags.
 const UNKNOWN: i64 = -1;
 
@@ -51,6 +54,7 @@ pub(super) struct Memory {
     /// Aligned with the end of `times`; shorter for a partition that appeared later.
     lags: BTreeMap<(String, i32), VecDeque<i64>>,
     commits: Commits,
+    rates: PartitionRates,
     actors: ActorLoads,
     lasting_lags: LastingLags,
     /// The counts of each member, and when they were taken.
@@ -77,6 +81,7 @@ impl Memory {
         if group.ended.is_none() {
             self.note_lags(group);
             self.commits.note(group);
+            self.rates.note(group);
             self.actors.note(group);
             self.lasting_lags.note(group);
             self.note_totals(group);
@@ -222,9 +227,12 @@ impl Memory {
         times.zip(lags).map(|(at, lag)| LagSample { at, lag }).filter(|sample| sample.lag != UNKNOWN)
     }
 
-    /// The growth of the lag per second. Compares the means of the two halves of the last minute to smooth
+    /// The growth of the lag per second. Compares the means of the two halves of [`TREND_MS`] to smooth
     /// out noise. Samples from before `owned_since` are ignored, because they may have been measured from
     /// commits.
+    ///
+    /// After a burst, the lags 0, 0, 0, 1600, 1520 and 1440 have a later half that is higher. But the lag
+    /// falls, so only the [`CALM_SAMPLES`] count.
     fn trend(&self, partition: &(String, i32), owned_since: i64) -> Option<f64> {
         let now = *self.times.back()?;
         let start = owned_since.max(now - TREND_MS);
@@ -234,6 +242,9 @@ impl Memory {
         if samples.len() < 2 || now - oldest.at < TREND_LEAST_MS {
             return None;
         }
+
+        let calm = samples.get(..CALM_SAMPLES).filter(|latest| latest.is_sorted_by_key(|sample| sample.lag));
+        let samples = calm.unwrap_or(&samples);
 
         let (later, earlier) = samples.split_at(samples.len() / 2);
         let growth_of = |figure: fn(&LagSample) -> i64| mean(later, figure) - mean(earlier, figure);

@@ -35,6 +35,39 @@ fn a_trend_appears_after_a_few_seconds_and_ignores_noise() {
 }
 
 #[test]
+fn the_lag_of_a_burst_falls_as_soon_as_two_samples_show_that() {
+    let mut memory = Memory::default();
+    let mut trend_after = |second: i64, lag: i64| {
+        let mut group = group(second * 1000, &[(0, lag)], 0);
+        memory.note(&mut group, Problems::new());
+        group.topics["t"][&0].trend
+    };
+
+    for second in (0..60).step_by(2) {
+        trend_after(second, 0);
+    }
+    let trends = [0, 2, 4, 6].map(|second| trend_after(60 + second, 1_600 - 40 * second));
+    assert!(trends[0] > Some(0.0), "{trends:?}");
+    assert_eq!(trends[2..], [Some(-40.0); 2]);
+}
+
+#[test]
+fn a_partition_has_a_rate_while_its_position_advances_under_one_claim() {
+    let mut memory = Memory::default();
+    let mut rate = |second: i64, since: i64, acked: i64| {
+        let mut group = group(second * 1000, &[(0, 0)], 0);
+        let partition = group.topics.get_mut("t").and_then(|all| all.get_mut(&0)).unwrap();
+        (partition.since, partition.acked) = (Some(since), Some(acked));
+
+        memory.note(&mut group, Problems::new());
+        group.topics["t"][&0].rate
+    };
+
+    let rates = [rate(0, 1, 10), rate(2, 1, 90), rate(4, 1, 90), rate(6, 1, 5), rate(8, 2, 900)];
+    assert_eq!(rates, [None, Some(40.0), Some(0.0), None, None]);
+}
+
+#[test]
 fn memory_is_bounded_whatever_happens() {
     let mut memory = Memory::default();
     let many: Vec<_> = (0..2_500).map(|number| (number, 1)).collect();

@@ -34,7 +34,7 @@ async fn load_20_times(service: &Service, browser: &Browser, offset: i64) -> BTr
         }
 
         browser.open(&service.page()).await;
-        browser.until_text("#attention", &[&stop, HOSTILE_ERROR, "use Skip in the dashboard"]).await;
+        browser.until_text("#attention", &[&stop, HOSTILE_ERROR, "use Retry in the dashboard"]).await;
         browser.until_text("#tiles", &["failing", "1 down"]).await;
 
         let server = "return [...document.querySelectorAll('#member-table tbody tr')]
@@ -92,7 +92,7 @@ fn until_committed(service: &Service, offset: i64) {
 /// Uses each button of the page behind nginx. Partition 0 is stopped at the hostile record.
 async fn click_through(service: &Service, browser: &Browser, hostile: i64) {
     let card = async |offset: i64, button: &str| {
-        browser.until_text("#held", &[&format!("at offset {offset} "), button]).await;
+        browser.until_text("#held > li:not(.finished)", &[&format!("at offset {offset} "), button]).await;
     };
 
     unlock(browser, ACTION_TOKEN).await;
@@ -101,22 +101,23 @@ async fn click_through(service: &Service, browser: &Browser, hostile: i64) {
     browser.shoot(&format!("replicas-{}", service.replicas.len())).await;
 
     click(browser, "[data-action=retry]").await;
-    browser.until_text("#action-outcome", &["was retried, and has failed again"]).await;
+    browser.until_text("#held", &["was retried, and has failed again"]).await;
     card(hostile, "Skip").await;
     click(browser, "[data-action=skip]").await;
     browser.client.accept_alert().await.unwrap();
-    browser.until_text("#action-outcome", &["is skipped"]).await;
+    browser.until_text("#held", &["is skipped"]).await;
 
     let offset = service.produce(0, "bad for now").await;
     card(offset, "Dead-letter").await;
     click(browser, "[data-action=dead-letter]").await;
-    browser.until_text("#action-outcome", &["is dead-lettered"]).await;
+    browser.client.accept_alert().await.unwrap();
+    browser.until_text("#held", &["is dead-lettered"]).await;
 
     let offset = service.produce(0, "total").await;
     card(offset, "Discard output").await;
     click(browser, "[data-action=discard-output]").await;
     browser.client.accept_alert().await.unwrap();
-    browser.until_text("#action-outcome", &["is discarded"]).await;
+    browser.until_text("#held", &["is discarded"]).await;
 
     click(browser, ".cell").await;
     click(browser, "[data-action=pause]").await;
