@@ -22,6 +22,9 @@ use super::routes::Request;
 /// How a browser relates the page that makes a request to its target.
 pub(super) const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
+const BASIC_CHALLENGE: &str = r#"Basic realm="Troupe""#;
+const BEARER_CHALLENGE: &str = r#"Bearer realm="Troupe""#;
+
 /// The conditions for a request. The default lets everyone read, and nobody act.
 #[derive(Clone, Default)]
 pub(super) struct Access {
@@ -195,11 +198,20 @@ impl Access {
 
         let why = "send the dashboard's token as `Authorization: Bearer`, or as the password of any user";
         let mut response = error(StatusCode::UNAUTHORIZED, why);
-        for scheme in [r#"Basic realm="Troupe""#, r#"Bearer realm="Troupe""#] {
+        for scheme in [BASIC_CHALLENGE, BEARER_CHALLENGE] {
             response.headers_mut().append(WWW_AUTHENTICATE, HeaderValue::from_static(scheme));
         }
         Some(response)
     }
+}
+
+/// Adapts a refusal to a request that the page makes by itself. A browser would hold that request behind a
+/// login dialog, and the page would take the wait for a lost connection.
+pub(super) fn without_login_dialog(mut refusal: Response) -> Response {
+    if refusal.status() == StatusCode::UNAUTHORIZED {
+        refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(BEARER_CHALLENGE));
+    }
+    refusal
 }
 
 /// The host that a request names. This ignores `Forwarded` and `X-Forwarded-Host`, which a script can set.

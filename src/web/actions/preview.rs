@@ -15,8 +15,6 @@ const VALUE_BYTES: usize = 2048;
 /// The most bytes of an error, which may quote the whole record.
 const ERROR_BYTES: usize = 4096;
 const MAX_HEADERS: usize = 32;
-/// The characters that a preview shows as they are, although Rust escapes them.
-const UNESCAPED: [char; 5] = ['"', '\'', '\\', '\n', '\t'];
 
 /// The response of `actions/record`.
 pub(super) fn describe(blocking: BlockingRecord) -> Value {
@@ -77,10 +75,13 @@ fn preview(bytes: Option<&[u8]>, most: usize) -> Value {
 
     // writing to a string cannot fail
     while let Some(chunk) = chunks.next() {
-        // A whole text keeps the marks that combine with a letter, as in Hindi. Each character by itself would not.
-        for part in chunk.valid().split_inclusive(UNESCAPED) {
-            let escaped = part.strip_suffix(UNESCAPED).unwrap_or(part);
-            _ = write!(text, "{}{}", escaped.escape_debug(), &part[escaped.len()..]);
+        for character in chunk.valid().chars() {
+            match character {
+                '"' | '\'' | '\\' | '\n' | '\t' => text.push(character),
+                // Rust escapes the marks that combine with a letter, which most words in Hindi have.
+                _ if unicode_ident::is_xid_continue(character) => text.push(character),
+                _ => _ = write!(text, "{}", character.escape_debug()),
+            }
         }
 
         let may_be_cut_character = is_cut && chunks.peek().is_none();

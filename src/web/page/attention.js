@@ -60,11 +60,11 @@ export function drawAttention(view) {
   text(byId('attention-title'), isCalm ? 'Status' : 'Needs attention');
 
   keep(list, entries, (/** @type {Entry} */ entry) => `${entry.is} ${entry.key}`, makeItem, (/** @type {Element} */ item, /** @type {Entry} */ entry) => {
-    const [words, toggle, note] = /** @type {HTMLElement[]} */ ([...item.children]);
+    const [words, note, toggle] = /** @type {HTMLElement[]} */ ([...item.children]);
     text(words, entry.words);
     text(note, entry.note ?? '');
     if (entry.to) words.setAttribute('href', entry.to);
-    toggle.hidden = toggle.ariaExpanded === 'false' && words.scrollHeight <= words.clientHeight + 1;
+    toggle.hidden = toggle.ariaExpanded === 'false' && [words, note].every(part => part.scrollHeight <= part.clientHeight + 1);
   });
 }
 
@@ -79,7 +79,7 @@ function makeItem(entry) {
     text(toggle, isExpanded ? 'Show less' : 'Show all');
   };
   const toggle = el('button', { type: 'button', class: 'more-text', 'aria-expanded': 'false', click: expand }, 'Show all');
-  const item = el('li', { 'data-is': entry.is }, el(entry.to ? 'a' : 'span', { class: 'words' }), toggle, el('p', { class: 'quiet' }));
+  const item = el('li', { 'data-is': entry.is }, el(entry.to ? 'a' : 'span', { class: 'words' }), el('p', { class: 'quiet' }), toggle);
   return item;
 }
 
@@ -228,7 +228,7 @@ function causeOf(view, partition, state) {
 function noteOf(view, member, advice) {
   const place = member && view.members.length > 1 ? `Member ${nameOf(view, member)}.` : '';
   const sentence = advice ? `${advice[0].toUpperCase()}${advice.slice(1)}.` : '';
-  return [place, sentence].filter(Boolean).join(' ');
+  return [sentence, place].filter(Boolean).join(' ');
 }
 
 /**

@@ -19,7 +19,7 @@ import { isUnlocked, queryOf } from './requests.js';
  * @property {number} [endedAt]
  */
 
-const LIFETIME = 'A pause lasts until you resume it, its owner restarts, or a rebalance moves the partition.';
+const LIFETIME = 'A pause lasts until you resume it, or until the member restarts or loses the partition.';
 /** How long an ended pause is reported, in milliseconds. */
 const REPORTED_FOR = 30 * 60000;
 const STORAGE_KEY = `troupe-pauses ${location.pathname}`;
@@ -83,7 +83,7 @@ export function endedPauses(view) {
   return pauses.filter(pause => pause.group === group && pause.endedAt).map(pause => ({
     is: 'warn',
     key: `pause ${pause.topic} ${pause.number}`,
-    words: `The pause of ${pause.topic} ${pause.number} has ended at ${clock(pause.endedAt)}, because its owner has restarted or lost the partition`,
+    words: `The pause of ${pause.topic} ${pause.number} has ended at ${clock(pause.endedAt)}, because its member has restarted or lost the partition`,
     to: linkTo(pause),
     note: 'Its records are delivered again. Pause it again if they must wait.',
   }));

@@ -228,7 +228,7 @@ async fn the_page_says_how_long_a_pause_lasts_and_that_a_restart_has_ended_it() 
 
     for partition in [0, 1] {
         browser.eval(&format!("location.hash = 'partition=orders/{partition}'")).await;
-        browser.until_text("#detail", &[&format!("orders {partition}"), "its owner restarts"]).await;
+        browser.until_text("#detail", &[&format!("orders {partition}"), "the member restarts"]).await;
         click(&browser, "[data-action=pause]").await;
         browser.until_text("#attention", &[&format!("orders {partition} is paused")]).await;
     }

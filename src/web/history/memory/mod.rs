@@ -246,7 +246,8 @@ impl Memory {
         let calm = samples.get(..CALM_SAMPLES).filter(|latest| latest.is_sorted_by_key(|sample| sample.lag));
         let samples = calm.unwrap_or(&samples);
 
-        let (later, earlier) = samples.split_at(samples.len() / 2);
+        let half = samples.len() / 2;
+        let (later, earlier) = samples[..2 * half].split_at(half);
         let growth_of = |figure: fn(&LagSample) -> i64| mean(later, figure) - mean(earlier, figure);
 
         let lag_per_ms = growth_of(|sample| sample.lag) / growth_of(|sample| sample.at);
