@@ -95,7 +95,13 @@ impl ConfigErrors {
 
 impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let problems: Vec<String> = self.0.iter().map(ToString::to_string).collect();
+        const MOST_SHOWN: usize = 20;
+
+        let mut problems: Vec<String> = self.0.iter().take(MOST_SHOWN).map(ToString::to_string).collect();
+        if self.0.len() > MOST_SHOWN {
+            let omitted = self.0.len() - MOST_SHOWN;
+            problems.push(format!("and {omitted} more; `troupe config check --output json` lists all"));
+        }
         f.write_str(&problems.join("\n"))
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::{FaultKind, GRACE, discard_advice, skip_advice, times};
+use super::{ABANDONED_CALL, FaultKind, GRACE, discard_advice, skip_advice, times};
 use crate::TopicPartition;
 use crate::escaping::without_controls;
 
@@ -118,6 +118,7 @@ impl Fault {
             RecordHeld => return advice_at(held_advice),
             TotalRejected => return Some(format!("{OWN_RESULT}; otherwise {}", advice_at(discard_advice)?)),
             StreamStopped => "to continue, resume the partition",
+            HandlerStuck if self.cause == ABANDONED_CALL => "if the call never ends, restart the member",
             HandlerStuck | FlushStuck => "find what the call waits for, or set a timeout on the subscription",
             FactoryStuck => "find what the factory waits for",
             DecoderWaiting => "repair what the decoder waits for; the partition then continues by itself",

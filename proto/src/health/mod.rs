@@ -22,6 +22,14 @@ pub use kind::FaultKind;
 #[doc(hidden)]
 pub const GRACE: Duration = Duration::from_secs(15);
 
+/// The cause of a stuck call whose claim has ended, as after a skip that could not cancel it.
+#[doc(hidden)]
+pub const ABANDONED_CALL: &str = "nothing waits for its record any more, but the call still holds its stream";
+
+/// Why a partition is halted that the dashboard has paused.
+#[doc(hidden)]
+pub const PAUSED_BY_OPERATOR: &str = "paused by an operator";
+
 /// Why a stream is stopped whose handler is an actor of the application, which has ended.
 #[doc(hidden)]
 pub const ACTOR_ENDED: &str = "the actor that handles the records has ended, and its mailbox is closed; no \

@@ -6,7 +6,7 @@ mod preview;
 use std::time::Duration;
 
 use http::StatusCode;
-use kafka_troupe_actors::consumer_system::actions::{Action, ActionError};
+use kafka_troupe_actors::consumer_system::actions::{Action, ActionError, ActionOutcome};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ use super::Dashboard;
 use super::response::{Response, error, json};
 use super::routes::Request;
 use crate::config::Coordination;
-use crate::{ConsumerHandle, SkipOutcome, TopicPartition};
+use crate::{ConsumerHandle, TopicPartition};
 use passing_on::pass_on;
 
 /// How long to wait for the group view that names a partition's owner.
@@ -190,10 +190,13 @@ impl Operation {
 }
 
 /// The response to an action that has taken effect.
-fn describe_done(action: Action, outcome: SkipOutcome) -> Value {
+fn describe_done(action: Action, outcome: ActionOutcome) -> Value {
     let mut body = json!({ "done": action.name() });
     if outcome.call_may_finish {
         body["call_may_finish"] = true.into();
+    }
+    if outcome.letter_is_pending {
+        body["letter_is_pending"] = true.into();
     }
     body
 }

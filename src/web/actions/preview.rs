@@ -23,6 +23,7 @@ pub(super) fn describe(blocking: BlockingRecord) -> Value {
         attempts,
         next,
         is_stopped,
+        is_in_batch,
         is_held,
         is_total,
         timer,
@@ -33,6 +34,9 @@ pub(super) fn describe(blocking: BlockingRecord) -> Value {
 
     let why = shortened(&why, ERROR_BYTES);
     let mut body = json!({ "why": why, "attempts": attempts, "next": next, "stopped": is_stopped });
+    if is_in_batch {
+        body["in_batch"] = true.into();
+    }
     if is_held {
         body["held"] = true.into();
     }

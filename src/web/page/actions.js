@@ -16,6 +16,7 @@ import { isUnlocked, reason, request } from './requests.js';
  */
 
 const CALL_MAY_FINISH = 'Its call could not be cancelled. It may yet finish, so the record may be handled too. Until then the call keeps its place in its stream; if it never ends, restart the member.';
+export const LETTER_IS_PENDING = 'The letter is not stored yet, because it waits for a transaction. If this lasts, resume the partition if it is paused, or look under Needs attention. A restart before that brings the record back.';
 
 /**
  * @param {Element} place
@@ -56,7 +57,12 @@ export class ActionRow {
     this.#isClosed = isClosed;
 
     // A button is known by its place, so Resume takes over the focus of Pause.
-    const make = (/** @type {number} */ index) => el('button', { type: 'button', class: 'plain', click: (/** @type {MouseEvent} */ event) => this.#click(index, event) });
+    const make = (/** @type {number} */ index) => el('button', {
+      type: 'button',
+      class: 'plain',
+      click: (/** @type {MouseEvent} */ event) => this.#click(index, event),
+      keydown: ignoreHeldEnter,
+    });
     keep(this.buttons, [...choices.keys()], String, make, (/** @type {HTMLElement} */ button, /** @type {number} */ index) => {
       const choice = choices[index];
       const isOffered = !isClosed && !this.#isBusy && !refusalOf(choice);
@@ -83,7 +89,7 @@ export class ActionRow {
 
     this.#isBusy = true;
     this.draw(this.#choices, this.#isClosed);
-    say(this.outcome, '', `${choice.label}: waiting for the member, which lets running calls finish…`);
+    say(this.outcome, '', `${choice.label}: waiting for the member's answer…`);
 
     const isDone = await this.#post(choice);
     this.#isBusy = false;
@@ -98,6 +104,7 @@ export class ActionRow {
     try {
       const response = await request('POST', action, query);
       if (response.call_may_finish) say(this.outcome, 'warn', `${done} ${CALL_MAY_FINISH}`);
+      else if (response.letter_is_pending) say(this.outcome, 'warn', LETTER_IS_PENDING);
       else say(this.outcome, 'good', done);
       return true;
     } catch (error) {
@@ -105,6 +112,11 @@ export class ActionRow {
       return false;
     }
   }
+}
+
+/** @param {KeyboardEvent} event */
+function ignoreHeldEnter(event) {
+  if (event.repeat && event.key === 'Enter') event.preventDefault();
 }
 
 /** @param {Choice} choice */

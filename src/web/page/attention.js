@@ -148,8 +148,12 @@ const reporterOf = ({ it }) => it.get('share')?.get('reporter') ?? it.get('membe
  * @returns {Entry[]}
  */
 function ofPartitions(view) {
+  // a summary must name the record that has stopped a stream
+  const isBystander = (/** @type {Partition} */ of) => Number(of.it.get('fault') === 'stream_stopped');
+
   return [...SAYS.keys()].flatMap(state => {
-    const entries = view.partitions.filter(of => of.it.get('state') === state).map(of => ofPartition(view, of, state));
+    const inState = view.partitions.filter(of => of.it.get('state') === state);
+    const entries = inState.sort((a, b) => isBystander(a) - isBystander(b)).map(of => ofPartition(view, of, state));
     return summarised(entries, `${count(entries.length)} partitions are ${state === 'standstill' ? 'at a standstill' : state}`);
   });
 }
@@ -192,8 +196,8 @@ function ofPartition(view, partition, state) {
  * @returns {string | undefined}
  */
 function adviceFor({ it }) {
-  if (it.get('paused') && it.has('advice')) return `the partition is paused too, so resume it before a retry; ${it.get('advice')}`;
-  if (it.get('fault') === 'handler_stuck') return `${it.get('advice')}; Dead-letter or Skip gives up the record, and cancels its call if that is possible`;
+  if (it.get('paused') && it.get('state') === 'failed' && it.has('advice')) return `the partition is paused too, so resume it before a retry; ${it.get('advice')}`;
+  if (it.get('fault') === 'handler_stuck' && it.has('held')) return `${it.get('advice')}; with actions, the record's card can free the partition`;
   return it.get('advice');
 }
 

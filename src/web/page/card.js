@@ -1,7 +1,7 @@
 // @ts-check
 // The card of one record that holds up its partition. It outlasts that state, to show how the record has ended.
 
-import { ActionRow, say } from './actions.js';
+import { ActionRow, LETTER_IS_PENDING, say } from './actions.js';
 import { choicesFor, resumeState, retry } from './choices.js';
 import { el, text } from './dom.js';
 import { factsOf } from './preview.js';
@@ -47,7 +47,11 @@ export class Card {
   #stopAtClick = '';
   /** The `stopOf` that this page's Retry has ended, until the result is known. */
   #retriedStop = '';
+  /** The failed attempts in that sample. */
+  #attemptsAtClick = 0;
   #isGivenUp = false;
+  /** What is said once a transaction has stored the pending letter. */
+  #afterCommit = '';
   #wasActedOn = false;
 
   /**
@@ -93,6 +97,7 @@ export class Card {
       this.#readIfChanged();
     }
     this.#followRetry(fields);
+    this.#followLetter(fields);
 
     const state = [this.#target.fields.get('state'), this.#target.fields.get('paused') && 'paused'].filter(Boolean).join(', ');
     text(this.#tag, this.isFinished ? this.#endOf(fields) : state);
@@ -116,9 +121,22 @@ export class Card {
     return fields.has('share') ? !['unknown', 'paused'].includes(fields.get('state')) : fields.get('acked') > this.#offset;
   }
 
+  /** Whether the next owner would get the record again. */
+  #isUncommitted(/** @type {Fields | undefined} */ fields) {
+    return fields !== undefined && !fields.has('share') && !(fields.get('committed') > this.#offset);
+  }
+
+  /** Replaces the note about a pending letter, once a commit has passed its record. */
+  #followLetter(/** @type {Fields | undefined} */ fields) {
+    if (!this.#afterCommit || !fields || this.#isUncommitted(fields)) return;
+    say(this.#row.outcome, 'good', this.#afterCommit);
+    this.#afterCommit = '';
+    this.#isGivenUp = true;
+  }
+
   /** The tag of a finished card. */
   #endOf(/** @type {Fields | undefined} */ fields) {
-    if (this.#isGivenUp) return 'given up';
+    if (this.#isGivenUp) return this.#isUncommitted(fields) ? 'given up, not committed yet' : 'given up';
     return this.#hasPassed(fields) ? 'passed' : 'not reported now';
   }
 
@@ -138,7 +156,7 @@ export class Card {
     // The next owner gets a record again whose skip was not committed.
     if (reading.held && this.#isGivenUp) {
       this.#isGivenUp = false;
-      say(this.#row.outcome, 'warn', `${this.#place} holds up its partition again.`);
+      if (!this.#afterCommit) say(this.#row.outcome, 'warn', `${this.#place} holds up its partition again.`);
     }
     // A record that has just passed can no longer be read, and its card keeps what it has.
     if (reading.held || !this.#reading.held) this.#reading = reading;
@@ -172,6 +190,7 @@ export class Card {
     if (!isUnlocked()) return 'Enter the action token to see the record and to clear it.';
     if (fields.get('fault') === 'state_unusable') return 'The partition is stopped for its durable state, and no record is at fault.';
     if (fields.get('fault') === 'stream_stopped') return 'A record of another partition has stopped the stream.';
+    if (fields.get('fault') === 'no_progress' && this.#reading.error) return 'No record of this partition is known to be at fault. Its stream may wait for the call of another partition, so clear that one first.';
     return this.#reading.error ?? 'Reading the record…';
   }
 
@@ -188,7 +207,10 @@ export class Card {
   /** @param {Choice | null} done */
   #ended(done) {
     this.#wasActedOn = true;
+    // a split batch may hang at the same record, and its state then looks unchanged
+    if (this.#reading.held?.in_batch) setTimeout(() => { this.#version = ''; }, 1000);
     this.#isGivenUp = done !== null && FINAL_ACTIONS.includes(done.action);
+    this.#afterCommit = done && this.#row.outcome.textContent === LETTER_IS_PENDING ? done.done : '';
     this.#retriedStop = done?.action === 'retry' ? this.#stopAtClick : '';
     this.#redraw();
   }
@@ -196,12 +218,14 @@ export class Card {
   /** Replaces "is being retried" with the result, once the partition shows one. */
   #followRetry(/** @type {Fields | undefined} */ fields) {
     if (fields && !this.#row.isBusy) this.#stopAtClick = stopOf(fields);
+    if (fields && !this.#row.isBusy && !this.#retriedStop) this.#attemptsAtClick = fields.get('attempts') ?? 0;
     if (!fields || !this.#retriedStop) return;
 
     // while the retry runs, the partition may still count as stalled
     const isStopped = this.#holdsUp && ['failed', 'unreadable'].includes(fields.get('state'));
+    const hasNewFailure = this.#holdsUp && fields.get('attempts') > this.#attemptsAtClick;
 
-    if (isStopped && stopOf(fields) !== this.#retriedStop) {
+    if (hasNewFailure || (isStopped && stopOf(fields) !== this.#retriedStop)) {
       say(this.#row.outcome, 'bad', `${this.#place} was retried, and has failed again.`);
     } else if (this.#hasPassed(fields)) {
       say(this.#row.outcome, 'good', `${this.#place} no longer holds up its partition.`);

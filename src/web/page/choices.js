@@ -12,6 +12,9 @@ import { inOneLine } from './preview.js';
  * @property {Map<string, any>} fields Those of its partition.
  */
 
+/** The most characters of an error in a question. */
+const MAX_QUOTED = 200;
+
 /**
  * @param {Target} target
  * @param {Held} held
@@ -27,6 +30,13 @@ export function choicesFor(target, held) {
   if (held.total) {
     const question = `Discard the rejected total of ${place}? Its records will be committed without it.`;
     return [{ label: 'Discard output', action: 'discard-output', query, question, done: `The rejected total of ${place} is discarded.` }];
+  }
+
+  if (held.in_batch) {
+    const refusal = 'Any record of the batch may be at fault, so this one may be good. Retry them one by one first.';
+    const done = 'The batch is cancelled, and its records are delivered one by one. The record that then hangs gets a card.';
+    const others = [deadLetter(target, held), skip(target, held)].map(choice => ({ ...choice, refusal }));
+    return [{ label: 'Retry one by one', action: 'retry', query, done }, ...others];
   }
 
   // Each button stays when it ceases to apply, or its neighbour would slide under the pointer.
@@ -66,6 +76,16 @@ export function resumeState({ query: { offset, ...query }, fields }) {
 const nameOf = ({ place }, { key }) => (key ? `${place}, with the key ${inOneLine(key)}` : place);
 
 /**
+ * A warning if the record has never failed, or only waits for a server.
+ * @param {Target} target
+ * @param {Held} held
+ */
+function doubtAbout({ fields }, held) {
+  const isOutage = ['output_unstored', 'letter_unstored', 'decoder_waiting'].includes(fields.get('fault'));
+  return isOutage || held.attempts === 0 ? ` The record itself may be good: ${held.why.slice(0, MAX_QUOTED)}.` : '';
+}
+
+/**
  * @param {Target} target
  * @param {Held} held
  * @returns {Choice}
@@ -77,7 +97,7 @@ function deadLetter(target, held) {
   if (held.unread) return { ...choice, refusal: `No dead letter can be made: ${held.unread}.` };
   if (!topic) return { ...choice, refusal: 'The member has no dead-letter topic. To get one, set troupe.actions.dead.letter.topic and restart it.' };
 
-  const question = `Dead-letter ${nameOf(target, held)}? It goes to ${topic}, and the group will not handle it unless you redrive it.`;
+  const question = `Dead-letter ${nameOf(target, held)}? It goes to ${topic}, and the group will not handle it unless you redrive it.${doubtAbout(target, held)}`;
   return { ...choice, label: `Dead-letter to ${topic}`, question };
 }
 
@@ -89,7 +109,7 @@ function deadLetter(target, held) {
 function skip(target, held) {
   const { query, place } = target;
   const records = held.next - Number(query.offset) > 1 ? `the whole batch of ${place}, up to offset ${held.next - 1}` : nameOf(target, held);
-  const question = `Skip ${records}? The group will never handle it, and no copy is kept.`;
+  const question = `Skip ${records}? The group will never handle it, and no copy is kept.${doubtAbout(target, held)}`;
   return { label: 'Skip', action: 'skip', query: { ...query, next: held.next }, question, done: `${place} is skipped.` };
 }
 

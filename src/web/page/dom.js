@@ -2,11 +2,11 @@
 
 export const byId = id => document.getElementById(id);
 
-/** The characters that change the direction of text. In a record that an error quotes, U+202E would reverse all that follows. */
-const DIRECTION_CONTROLS = /[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/g;
+/** Controls, except tabs and line feeds. In a record that an error quotes, U+202E would reverse all that follows. */
+const CONTROLS = /[^\P{Cc}\t\n]|[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/gu;
 
-/** Escapes the direction controls of a string, and returns any other value as it is. */
-const visible = value => (typeof value === 'string' ? value.replace(DIRECTION_CONTROLS, control => `\\u{${control.charCodeAt(0).toString(16)}}`) : value);
+/** Escapes the controls of a string, and returns any other value as it is. */
+const visible = value => (typeof value === 'string' ? value.replace(CONTROLS, control => `\\u{${control.charCodeAt(0).toString(16)}}`) : value);
 
 /** An element with attributes (functions are listeners) and children (strings become text). */
 export function el(name, attributes = {}, ...children) {

@@ -45,7 +45,7 @@ export function startPartitions(redraw) {
 
 /** Selects the partition that matches `7`, `orders 7`, `orders/7` or `orders-7`. */
 function search(words) {
-  const [, name, number] = words.trim().match(/^(.*?)[\s/-]*(\d+)$/s) ?? [];
+  const [, name, number] = words.trim().replace(/ at offset \d+$/, '').match(/^(?!-\d+$)(.*?)[\s/-]*(\d+)$/s) ?? [];
   if (number === undefined) return sayNotFound('Enter a partition number, such as 7, or a topic and a number.');
   const of = it => it.number === Number(number);
   const found = view?.partitions.find(it => of(it) && it.topic === (name || selected?.topic))
@@ -254,7 +254,7 @@ function facts(it) {
   if (it.has('since')) all.push(['Since', `${clock(it.get('since'))}, for ${span(now() - it.get('since'))}`]);
   if (it.has('due')) all.push(['State', `delayed: its next record is due in ${span(it.get('due') - now())}`]);
   else if (state === 'unknown') all.push(['State', `unknown: ${whyUnknown(it)}`]);
-  else all.push(['State', state || 'active', state ? 'bad' : '']);
+  else all.push(['State', `${state || 'active'}${it.has('paused') && state !== 'paused' ? ', and paused' : ''}`, state ? 'bad' : '']);
   if (state && !['unknown', 'standstill'].includes(state) && share?.has('reporter')) all.push(['In member', share.get('reporter'), '', view.marks.get(share.get('reporter'))]);
   if (it.has('stands_at')) all.push(['Held', `at offset ${it.get('stands_at')}${it.has('stands_since') ? `, for ${span(now() - it.get('stands_since'))}` : ''}`, 'bad']);
   if (it.get('why')) all.push(['Reason', it.get('why'), 'bad']);

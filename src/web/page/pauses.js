@@ -22,6 +22,8 @@ import { isUnlocked, queryOf } from './requests.js';
 const LIFETIME = 'A pause lasts until you resume it, or until the member restarts or loses the partition.';
 /** How long an ended pause is reported, in milliseconds. */
 const REPORTED_FOR = 30 * 60000;
+/** How long after a success the button ignores clicks, which would undo it. */
+const SECOND_CLICK = 3000;
 const STORAGE_KEY = `troupe-pauses ${location.pathname}`;
 
 /** @type {Pause[]} */
@@ -34,11 +36,13 @@ export class PauseControl {
   #row;
   /** The action that has succeeded, until a sample shows it. */
   #awaited = '';
+  #succeededAt = 0;
 
   /** @param {() => void} redraw */
   constructor(redraw) {
     this.#row = new ActionRow(done => {
       this.#awaited = done?.action ?? '';
+      this.#succeededAt = done ? Date.now() : 0;
       redraw();
     });
     this.item = el('div', { class: 'pause' }, this.#row.buttons, this.#row.outcome, el('p', { class: 'quiet' }, LIFETIME));
@@ -59,7 +63,7 @@ export class PauseControl {
     }
 
     this.item.hidden = !isUnlocked();
-    this.#row.draw([choice], this.#awaited !== '');
+    this.#row.draw([choice], this.#awaited !== '' || Date.now() - this.#succeededAt < SECOND_CLICK);
   }
 }
 
@@ -73,7 +77,7 @@ export function endedPauses(view) {
   const before = JSON.stringify(pauses);
 
   pauses = pauses.flatMap(pause => (pause.group === group ? followed(view, pause) : [pause]));
-  for (const partition of view.partitions.filter(of => of.it.get('why') === 'paused by an operator')) {
+  for (const partition of view.partitions.filter(of => of.it.has('paused_by_operator'))) {
     const { topic, number, it } = partition;
     const isKnown = pauses.some(pause => pause.group === group && pause.topic === topic && pause.number === number);
     if (!isKnown) pauses.push({ group, topic, number, claim: claimOf(partition), wasHere: !it.has('peer') });

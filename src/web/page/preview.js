@@ -10,6 +10,7 @@ import { bytes, clock, count, el } from './dom.js';
  * @property {number} attempts
  * @property {number} next
  * @property {boolean} stopped
+ * @property {boolean} [in_batch] Any record of its running batch may be at fault.
  * @property {boolean} [held] The record has no retry left, and the failure policy waits before it gives it up.
  * @property {boolean} [total] A rejected total holds up the partition, and no single record.
  * @property {number} [timer] The timer with this number fails, and no record.

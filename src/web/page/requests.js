@@ -20,6 +20,8 @@ export const reason = (/** @type {unknown} */ error) => (error instanceof Error 
  * @param {string} typed
  */
 export async function unlock(typed) {
+  if (!typed) throw new Error('it is blank');
+
   // a header cannot carry other characters, and no dashboard has a token with them
   const foreign = typed.match(/[^ -~]/u);
   if (foreign) throw new Error(`it has the character “${foreign[0]}”, and a token has only ASCII; copy it again`);

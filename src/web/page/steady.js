@@ -1,10 +1,10 @@
 // @ts-check
-// Keeps the card under the pointer in its place, while the parts above it grow and shrink.
+// Keeps the card or the button under the pointer in its place, while the parts above it grow and shrink.
 
 import { byId } from './dom.js';
 
 /** What must not move, the most exact first. */
-const ANCHORS = ['#held .buttons:hover', '#held > li:hover', '#actions:hover #held'];
+const ANCHORS = ['#detail .buttons:hover', '#held .buttons:hover', '#held > li:hover', '#actions:hover #held'];
 
 /** The empty room above the cards, in pixels, that stands in for content which has gone. */
 let room = 0;

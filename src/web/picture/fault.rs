@@ -1,5 +1,6 @@
 //! How the page shows a fault. Everything here follows from its kind.
 
+use kafka_troupe_proto::health::ABANDONED_CALL;
 use serde::{Deserialize, Serialize};
 
 use super::partition::State;
@@ -71,14 +72,14 @@ pub(super) fn offers_actions(fault: &Fault) -> bool {
         fault.kind,
         FetchFailed | FetchStalled | ActorEnded | FactoryStuck | StateRestoring | FormerGroup
     );
-    fault.offset.is_some() && !has_nothing_to_clear
+    fault.offset.is_some() && !has_nothing_to_clear && fault.cause != ABANDONED_CALL
 }
 
 /// The cause that the page shows beside the partition's state.
 pub(super) fn cause_of(fault: &Fault) -> String {
     match fault.kind {
         // The state `Stuck` needs no further explanation.
-        FaultKind::HandlerStuck => String::new(),
+        FaultKind::HandlerStuck if fault.cause != ABANDONED_CALL => String::new(),
         _ => shown(&fault.cause),
     }
 }

@@ -40,3 +40,38 @@ pub(super) fn forget_outdated(topics: &mut Topics) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kafka_troupe_proto::schemas::group::v1::GroupPartition;
+
+    use super::*;
+    use crate::web::picture::Partition;
+
+    /// The lag of a partition at 40 of 100, whose end is `age` seconds old, beside a new view with `listed_end`.
+    fn lag(age: i64, listed_end: Option<i64>) -> Option<i64> {
+        let owned = Partition {
+            acked: Some(40),
+            end: Some(100),
+            lag: Some(60),
+            age: Some(age),
+            ..Partition::default()
+        };
+        let mut topics = Topics::from([("t".to_owned(), [(0, owned)].into())]);
+
+        let listed =
+            GroupPartition { topic: "t".to_owned(), log_end: listed_end, ..GroupPartition::default() };
+        let view = GroupView { taken_ms: 5_000, partitions: vec![listed], ..GroupView::default() };
+
+        take_newer(&mut topics, &view, 5_100);
+        forget_outdated(&mut topics);
+        topics["t"][&0].lag
+    }
+
+    #[test]
+    fn a_lag_rests_on_the_newest_log_end_and_is_unknown_without_a_recent_one() {
+        assert_eq!(lag(8, Some(130)), Some(90));
+        assert_eq!([lag(0, Some(130)), lag(8, Some(70)), lag(8, None)], [Some(60); 3]);
+        assert_eq!(lag(16, None), None);
+    }
+}

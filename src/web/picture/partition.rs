@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kafka_troupe_proto::health::PAUSED_BY_OPERATOR;
 use kafka_troupe_proto::schemas::group::PartitionProblem::{
     Missing, PersistentOwner, Unowned, UnregisteredOwner,
 };
@@ -13,7 +14,7 @@ use super::durable::Durable;
 use super::share::{Sharing, take_report};
 use super::{LocalIds, fault};
 use crate::TopicPartition;
-use crate::status::{Fault, Status};
+use crate::status::{Fault, FaultKind, Status};
 
 pub(super) type Topics = BTreeMap<String, BTreeMap<i32, Partition>>;
 
@@ -79,6 +80,9 @@ pub(in crate::web) struct Partition {
     /// Whether the partition itself is paused, whatever its state.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::web) paused: bool,
+    /// Whether that pause is an operator's.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::web) paused_by_operator: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(in crate::web) why: String,
     /// The offset at which progress has stopped, if it has.
@@ -324,15 +328,16 @@ pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot, faults: &[Fa
         reporter.report(&waiting.topic, waiting.partition, state, &waiting.why);
     }
 
-    // A pause overrides a fault that only makes the partition wait, but not one that has stopped it.
+    // A pause overrides a fault that only makes the partition wait, but not a hung call or a stop.
     let is_stop = |fault: &&Fault| matches!(fault::state_of(fault), Some(State::Failed | State::Unreadable));
+    let is_hung = |fault: &&Fault| fault.kind == FaultKind::HandlerStuck;
     for fault in faults.iter().filter(|fault| !is_stop(fault)) {
         reporter.report_fault(fault);
     }
     for halt in &status.halted {
         reporter.report_pause(halt);
     }
-    for fault in faults.iter().filter(is_stop) {
+    for fault in faults.iter().filter(is_hung).chain(faults.iter().filter(is_stop)) {
         reporter.report_fault(fault);
     }
 }
@@ -380,6 +385,7 @@ impl Reporter<'_> {
             // a paused member of a share group has no position
             partition.stands_at = Some(halt.offset).filter(|offset| *offset >= 0);
             partition.stands_since = Some(halt.since_ms);
+            partition.paused_by_operator |= halt.why == PAUSED_BY_OPERATOR;
         }
     }
 }

@@ -119,7 +119,7 @@ impl Service {
 }
 
 #[track_caller]
-fn assert_refused(outcome: Result<kafka_troupe::SkipOutcome, ActionError>, words: &str) {
+fn assert_refused(outcome: Result<impl std::fmt::Debug, ActionError>, words: &str) {
     assert!(matches!(&outcome, Err(ActionError::Refused(why)) if why.contains(words)), "{outcome:?}");
 }
 

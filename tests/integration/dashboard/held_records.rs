@@ -222,6 +222,7 @@ async fn each_refusal_names_its_cause_and_the_next_step() {
 #[actix::test]
 async fn the_page_says_how_long_a_pause_lasts_and_that_a_restart_has_ended_it() {
     let cluster = TestCluster::without_zookeeper(1).topic("orders", 2);
+    cluster.produce("orders", TestRecord::value("bad").partition(0));
     let member = start(&cluster, stopping_at_bad("orders")).await;
     let server = serve(&member, None);
     let browser = visit_unlocked(&server).await;
@@ -230,7 +231,7 @@ async fn the_page_says_how_long_a_pause_lasts_and_that_a_restart_has_ended_it() 
         browser.eval(&format!("location.hash = 'partition=orders/{partition}'")).await;
         browser.until_text("#detail", &[&format!("orders {partition}"), "the member restarts"]).await;
         click(&browser, "[data-action=pause]").await;
-        browser.until_text("#attention", &[&format!("orders {partition} is paused")]).await;
+        browser.until_text("#detail dl", &["paused"]).await;
     }
     click(&browser, "[data-action=resume]").await;
     browser.until_text("#detail", &["active"]).await;

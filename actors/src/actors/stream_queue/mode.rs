@@ -36,6 +36,10 @@ impl Mode {
         }
     }
 
+    pub(crate) fn has_batches(self) -> bool {
+        matches!(self, Self::Batches | Self::Gathered(_))
+    }
+
     pub(crate) fn is_per_partition(self) -> bool {
         matches!(self, Self::PerPartition { .. })
     }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::health::PAUSED_BY_OPERATOR;
 
 use super::{ClaimStart, Halt, HaltCause, HaltReason, OwnedPartition, RememberedTopics, TopicRegistry};
 use crate::data::lease::SessionEpoch;
@@ -115,9 +116,7 @@ impl TopicRegistry {
         if !claim.gate.is_halted_as(HaltReason::Paused) {
             let halt = match by {
                 PausedBy::Application => Halt::now("paused by the application"),
-                PausedBy::Operator => {
-                    Halt { cause: HaltCause::Operator, ..Halt::now("paused by an operator") }
-                }
+                PausedBy::Operator => Halt { cause: HaltCause::Operator, ..Halt::now(PAUSED_BY_OPERATOR) },
             };
             claim.gate.halt(HaltReason::Paused, halt);
         }

@@ -272,7 +272,7 @@ fn an_offset_from_a_former_coordinator_is_raised_to_the_last_commit_of_the_same_
 #[cfg(target_os = "linux")]
 fn a_claim_takes_little_memory() {
     let size = size_of::<OwnedPartition>();
-    assert!(size <= 1152, "{size} bytes");
+    assert!(size <= 1184, "{size} bytes");
 }
 
 #[test]

@@ -213,14 +213,22 @@ fn checked_config(
     config.try_into().map_err(|error| StartError::Output(error.to_string()))
 }
 
+/// The most warnings about properties that a start logs.
+const MAX_WARNINGS: usize = 20;
+
 /// Creates the buffer and the writer's setup, without starting an actor.
 async fn prepare(config: &ProducerConfig, transport: Transport) -> Result<Arc<Shared>, StartError> {
     let delivery_timeout = config.delivery_timeout();
     let config = config.client();
 
-    for notice in config.unreported() {
+    let mut notices = config.unreported().iter();
+    for notice in notices.by_ref().take(MAX_WARNINGS) {
         tracing::warn!("{notice}");
     }
+    if notices.len() > 0 {
+        tracing::warn!("{} more properties have warnings", notices.len());
+    }
+
     let settings = Settings::of(config).map_err(StartError::Output)?;
 
     let mut connect = ConnectOptions::from(config);

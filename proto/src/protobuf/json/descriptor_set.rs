@@ -1,18 +1,21 @@
 //! Decodes a `FileDescriptorSet` in bounded memory.
 //!
-//! An empty file takes two bytes in the set, and hundreds once it is decoded. So the size of a set says little,
-//! and its parts are counted first.
+//! An empty file takes two bytes in the set, and hundreds once it is decoded. So the size of a set says
+//! little, and its parts are counted first.
 
 use prost::Message as _;
 use prost_types::FileDescriptorProto;
 
 use super::wire::{Occurrence, Wire};
+use crate::input::excerpt;
 use crate::protobuf::File;
 
 /// The most files, definitions, names and options in a set. A field of a message has about three.
 const MAX_PARTS: usize = 500_000;
 /// prost decodes no message below this level.
 const MAX_LEVELS: usize = 100;
+/// prost's error names each level of a nested message.
+const MAX_ERROR_BYTES: usize = 300;
 
 /// The number of `FileDescriptorSet.file`.
 const FILE: u32 = 1;
@@ -57,6 +60,8 @@ fn decode_file(mut rest: &[u8], allowance: &mut Allowance) -> Result<FileDescrip
 }
 
 fn invalid(why: impl std::fmt::Display) -> String {
+    let why = why.to_string();
+    let why = excerpt(&why, MAX_ERROR_BYTES);
     format!("not a descriptor set (protoc --include_imports --descriptor_set_out): {why}")
 }
 

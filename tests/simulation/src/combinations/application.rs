@@ -10,6 +10,7 @@ use futures_util::future::select_all;
 use kafka_troupe::testkit::Process;
 use kafka_troupe_actors::consumer_system::Builder;
 use kafka_troupe_actors::{AckToken, HandlerError, HandlerResult, KafkaStream, Output, Record, Subscription};
+use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::{FailurePolicy, Outgoing, Then};
 use tokio::time::{Instant, sleep, timeout};
 use troupe_ways::Way;
@@ -118,6 +119,8 @@ impl Attempt {
         let scene = &self.app.scene;
 
         if scene.strikes(HungCalls, 40) {
+            scene.journal().hanging =
+                self.records.first().map(|it| (TopicPartition::new(it.topic(), it.partition()), it.offset()));
             sleep(HANG).await;
         } else if scene.strikes(SlowCalls, 8) {
             sleep(scene.chance.millis(50, 900)).await;

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kafka_troupe_proto::TopicPartition;
 use tokio::time::Instant;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
@@ -46,6 +47,8 @@ pub struct Journal {
     pub given_up: BTreeSet<Id>,
     /// The inputs that the operator has tried to dead-letter.
     pub lettered_by_operator: BTreeSet<Id>,
+    /// The first record of the call that has last begun to hang, until an operator sees it.
+    pub hanging: Option<(TopicPartition, i64)>,
     /// The inputs that a seek has asked for again, because the record that the operator meant had finished meanwhile.
     rewound: BTreeSet<Id>,
     /// How often the policy has skipped each input.

@@ -31,8 +31,27 @@ pub async fn watch(app: Arc<Application>, member: ConsumerHandle) {
             sleep(scene.chance.millis(0, 1_500)).await;
             follow(scene, &member, &line).await;
         }
+        give_up_hanging(scene, &member).await;
         sleep(scene.chance.millis(300, 2_000)).await;
     }
+}
+
+/// Gives up a record whose call hangs, which cancels that call unless it ends within the drain.
+async fn give_up_hanging(scene: &Scene, member: &ConsumerHandle) {
+    // A standstill must last, and a partition's actor ends with each drain anyway.
+    if scene.has(Standstill) || scene.has(PartitionActor) {
+        return;
+    }
+
+    let hanging = scene.journal().hanging.take();
+    let Some((key, offset)) = hanging.filter(|_| scene.has(Actions) && scene.chance.once_in(2)) else {
+        return;
+    };
+
+    scene.journal().excuse(Excuse::LostProgress, Instant::now(), Duration::from_secs(10));
+    let is_skip = scene.chance.once_in(2);
+    let action = if is_skip { Action::Skip(offset, offset + 1) } else { Action::DeadLetter(offset) };
+    click(scene, member, key, action).await;
 }
 
 async fn follow(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()> {
@@ -79,25 +98,37 @@ async fn discard_output(
     Some(())
 }
 
-/// Clicks a button for the record that a line names, sometimes twice at once, and sometimes in a paused partition.
+/// Chooses an action for the record that a line names.
 async fn act(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()> {
     let (key, action) = match advised_skip(line) {
         Some((key, offset)) => {
             let actions =
                 [Action::Retry(offset), Action::Skip(offset, offset + 1), Action::DeadLetter(offset)];
-            let (action, id) = (scene.chance.one_of(&actions)?, scene.id_at(&key, offset));
-            match action {
-                Action::Skip(..) => scene.journal().given_up.extend(id),
-                Action::DeadLetter(_) => scene.journal().lettered_by_operator.extend(id),
-                _ => {}
-            }
-            (key, action)
+            (key, scene.chance.one_of(&actions)?)
         }
         None => {
             let (key, rest) = line.split_once(" is stopped at offset ")?;
             (partition_named(key)?, Action::Retry(rest.split(':').next()?.parse().ok()?))
         }
     };
+    click(scene, member, key, action).await;
+    Some(())
+}
+
+/// Clicks a button, sometimes twice at once, and sometimes in a paused partition.
+async fn click(scene: &Scene, member: &ConsumerHandle, key: TopicPartition, action: Action) {
+    match action {
+        Action::Skip(offset, _) => {
+            let id = scene.id_at(&key, offset);
+            scene.journal().given_up.extend(id);
+        }
+        Action::DeadLetter(offset) => {
+            let id = scene.id_at(&key, offset);
+            scene.journal().lettered_by_operator.extend(id);
+        }
+        _ => {}
+    }
+
     let pauses = scene.chance.once_in(4) && member.act(key.clone(), Action::Pause).await.is_ok();
     let clicks = (0..scene.chance.draw(|rng| rng.u32(1..=2))).map(|_| member.act(key.clone(), action));
     let outcomes = join_all(clicks).await;
@@ -106,7 +137,6 @@ async fn act(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()> {
         // a partition that has moved meanwhile is no longer paused
         let _ = member.act(key, Action::Resume).await;
     }
-    Some(())
 }
 
 /// Each stream may exceed its limit by the output of one call for each partition, or of its calls in flight.

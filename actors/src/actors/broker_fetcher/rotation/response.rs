@@ -238,7 +238,8 @@ fn offer_skip(claim: &OwnedPartition, offsets: Range<i64>, why: &str) -> String 
     let advice = if offsets.end == offsets.start + 1 {
         let offset = offsets.start;
         format!(
-            "to give up this record, use Skip in the dashboard, or call skip({topic:?}, {partition}, {offset})"
+            "to give up this record, use Skip in the dashboard, or call skip({topic:?}, {partition}, \
+             {offset})"
         )
     } else {
         format!("to give up its records, use Skip in the dashboard, or seek to offset {}", offsets.end)

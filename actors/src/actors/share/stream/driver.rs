@@ -326,7 +326,7 @@ impl Driver {
         }
     }
 
-    /// Tells the operators whose records have no call any more. Such a call is then no longer listed as stuck.
+    /// Tells the operators whose records have no call any more, and stops listing those calls as stuck.
     #[cold]
     fn answer_cancel_requests(&self) {
         let stream = &self.buffer.handler.stream;

@@ -35,7 +35,8 @@ impl<'a> Cause<'a> {
 #[error("the handler timed out after {0:?}")]
 pub(crate) struct TimedOut(pub(crate) Duration);
 
-/// The result of a call that a skip has cancelled. Its claim has ended, so it counts as no attempt.
+/// The result of a call that a skip has cancelled. It counts as no attempt, because its claim has ended or
+/// its batch is being split.
 #[derive(Debug, thiserror::Error)]
 #[error("the call is cancelled, because a record is given up")]
 pub(crate) struct CancelledBySkip;

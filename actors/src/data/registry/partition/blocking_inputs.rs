@@ -251,7 +251,15 @@ impl OwnedPartition {
             return None;
         }
 
-        let input = self.blocking_input(offset..offset + 1, "it was not acknowledged", 0);
+        let why = if self.calls.has_batch() {
+            "the call of its batch has not returned, and any record of that batch may be the cause"
+        } else if self.settings.has_handler && self.gate.is_held() {
+            "its call has not returned"
+        } else {
+            "it was not acknowledged"
+        };
+
+        let input = self.blocking_input(offset..offset + 1, why, 0);
         self.is_unacknowledged(&input.offsets).then_some(input)
     }
 

@@ -12,20 +12,23 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 
-use crate::actors::stream_queue::{Destination, Failure, Handling};
+use super::hung_batches::Bystander;
+use crate::actors::stream_queue::{Destination, Failure, Handling, Letter};
 use crate::data::record::Record;
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition, PausedBy};
 use crate::services::dead_letters::DeadLetterError;
 use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::kind::Holding;
-use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Recovery, SkipOutcome};
+pub use crate::system::consumer_system::recovery::ActionOutcome;
+use crate::system::consumer_system::recovery::{NotGivenUp, Recovery};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// An operator's request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Action {
-    /// Delivers the record at this offset again, at which the partition is stopped.
+    /// Delivers the record at this offset again, at which the partition is stopped. In a running batch, it
+    /// cancels that call, and delivers its records one by one.
     Retry(i64),
     /// Gives up the record at the first offset. The second must be the offset after it, or after its
     /// unreadable batch.
@@ -100,6 +103,8 @@ pub struct BlockingRecord {
     pub next: i64,
     /// Whether [`Action::Retry`] applies.
     pub is_stopped: bool,
+    /// Any record of a running batch may be at fault, so only [`Action::Retry`] applies.
+    pub is_in_batch: bool,
     /// Whether [`Action::GiveUpHeld`] applies.
     pub is_held: bool,
     /// A rejected total holds up the partition instead of a record, so only [`Action::DiscardOutput`]
@@ -122,7 +127,7 @@ pub(crate) struct Actions {
 }
 
 #[derive(Message)]
-#[rtype(result = "Result<SkipOutcome, ActionError>")]
+#[rtype(result = "Result<ActionOutcome, ActionError>")]
 struct Act {
     partition: TopicPartition,
     action: Action,
@@ -137,9 +142,8 @@ struct Inspect {
 
 #[doc(hidden)]
 impl ConsumerHandle {
-    /// Carries out an operator's action, and logs and counts it. Only a skip or a dead letter has an outcome
-    /// other than the default.
-    pub async fn act(&self, partition: TopicPartition, action: Action) -> Result<SkipOutcome, ActionError> {
+    /// Carries out an operator's action, and logs and counts it.
+    pub async fn act(&self, partition: TopicPartition, action: Action) -> Result<ActionOutcome, ActionError> {
         let reply = self.send_to_owner(&partition, Act { partition: partition.clone(), action }).await;
         reply.unwrap_or_else(|_| Err(shut_down()))
     }
@@ -189,6 +193,11 @@ async fn inspect(
         Ok(input) => input,
         Err(error) => return failing_timer_at(claim, offset).ok_or(error),
     };
+    let bystander = bystander_at(claiming, claim, offset);
+    if bystander == Some(Bystander::BehindBatch) {
+        return Err(not_blocking(offset));
+    }
+
     let record = if offsets.end == offset + 1 {
         claiming.read_again(claim, offset).await
     } else {
@@ -200,6 +209,7 @@ async fn inspect(
         attempts,
         next: offsets.end,
         is_stopped: is_stopped_at(claim, offset),
+        is_in_batch: bystander == Some(Bystander::InBatch),
         is_held: is_held_at(claim, offset),
         is_total: false,
         timer: None,
@@ -210,11 +220,15 @@ async fn inspect(
 
 #[doc(hidden)]
 impl Handler<Act> for ConsumerSystem {
-    type Result = ResponseActFuture<Self, Result<SkipOutcome, ActionError>>;
+    type Result = ResponseActFuture<Self, Result<ActionOutcome, ActionError>>;
 
     fn handle(&mut self, Act { partition, action }: Act, _: &mut Self::Context) -> Self::Result {
         if action == Action::Resume && self.end_kept_pause(&partition) {
-            return Box::pin(fut::ready(self.report_action(&partition, action, Ok(SkipOutcome::default()))));
+            return Box::pin(fut::ready(self.report_action(
+                &partition,
+                action,
+                Ok(ActionOutcome::default()),
+            )));
         }
 
         let holding = match self.begin_action(&partition) {
@@ -298,8 +312,8 @@ impl ConsumerSystem {
         &mut self,
         partition: &TopicPartition,
         action: Action,
-        result: Result<SkipOutcome, ActionError>,
-    ) -> Result<SkipOutcome, ActionError> {
+        result: Result<ActionOutcome, ActionError>,
+    ) -> Result<ActionOutcome, ActionError> {
         let outcome = match result {
             Ok(_) => "done",
             Err(ActionError::NotOwned | ActionError::Refused(_)) => "refused",
@@ -329,11 +343,28 @@ async fn perform(
     claiming: Arc<Claiming>,
     claim: Arc<OwnedPartition>,
     action: Action,
-) -> Result<SkipOutcome, ActionError> {
+) -> Result<ActionOutcome, ActionError> {
     let partition = &claim.topic_partition;
     let is_paused = claim.gate.is_halted_as(HaltReason::Paused);
-    let done = SkipOutcome::default();
+    let done = ActionOutcome::default();
     let refuse = |why| Err(ActionError::Refused(why));
+
+    let bystander = action.offset().and_then(|offset| bystander_at(&claiming, &claim, offset));
+
+    match (action, bystander) {
+        (Action::Retry(_), Some(Bystander::InBatch)) => {
+            claim.split_batches();
+            return Ok(done);
+        }
+        (Action::Skip(..) | Action::DeadLetter(_), Some(Bystander::InBatch)) => {
+            let why = "any record of the running batch may be at fault; retry delivers them one by one";
+            return refuse(why.to_owned());
+        }
+        (Action::Skip(offset, _) | Action::DeadLetter(offset), Some(Bystander::BehindBatch)) => {
+            return Err(not_blocking(offset));
+        }
+        _ => {}
+    }
 
     match action {
         Action::Retry(offset) => {
@@ -350,7 +381,7 @@ async fn perform(
                 return Err(wrong_next(offset, input.offsets.end));
             }
 
-            give_up(&claiming, claim, input, GiveUpKind::ManualSkip).await
+            give_up(&claiming, claim, input, None).await
         }
         Action::DeadLetter(offset) => dead_letter(&claiming, claim, offset).await,
         Action::GiveUpHeld(offset) => {
@@ -393,7 +424,7 @@ async fn dead_letter(
     claiming: &Claiming,
     claim: Arc<OwnedPartition>,
     offset: i64,
-) -> Result<SkipOutcome, ActionError> {
+) -> Result<ActionOutcome, ActionError> {
     let input = blocking_input_at(&claim, offset)?;
 
     // a pulled subscription has no settings of its own
@@ -419,33 +450,35 @@ async fn dead_letter(
     let letter = Destination::new(handling, &letters, Arc::clone(&topic)).letter(&record, &failure, &queue);
     let letter = letter.map_err(|error| ActionError::Failed(error.to_string()))?;
 
-    if claim.is_transactional() && !input.is_replayed() {
-        return give_up(claiming, claim, input, GiveUpKind::LetterInTransaction(Arc::new(letter))).await;
-    }
-
-    letter.write(&claim).await.map_err(letter_not_stored)?;
-    give_up(claiming, claim, input, GiveUpKind::ReportedByCaller).await.map_err(|_| {
-        ActionError::Failed(format!(
-            "the letter is stored in {topic}, but the record has finished or its partition has moved \
-             meanwhile"
-        ))
-    })
+    give_up(claiming, claim, input, Some(letter)).await
 }
 
 async fn give_up(
     claiming: &Claiming,
     claim: Arc<OwnedPartition>,
     record: BlockingInput,
-    kind: GiveUpKind,
-) -> Result<SkipOutcome, ActionError> {
+    letter: Option<Letter>,
+) -> Result<ActionOutcome, ActionError> {
     let offset = record.offsets.start;
 
-    let (outcome, skipped) = Recovery::give_up_on_request(claiming, claim, record, kind).await;
-    match outcome {
-        Outcome::Done => Ok(skipped),
-        Outcome::NotOwned => Err(ActionError::NotOwned),
-        Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking(offset)),
-    }
+    Recovery::give_up_on_request(claiming, claim, record, letter).await.map_err(|error| match error {
+        NotGivenUp::NotOwned => ActionError::NotOwned,
+        NotGivenUp::NotBlocking => not_blocking(offset),
+        NotGivenUp::LetterNotStored(error) => letter_not_stored(error),
+        NotGivenUp::OnlyLetterStored => ActionError::Failed(
+            "the letter is stored, but the partition has moved meanwhile; its next owner may handle the \
+             record too, so check that before you repeat the action or redrive the letter"
+                .to_owned(),
+        ),
+    })
+}
+
+/// Why the record at `offset` may be a good one, if it is unfinished and has not failed.
+fn bystander_at(claiming: &Claiming, claim: &OwnedPartition, offset: i64) -> Option<Bystander> {
+    let has_failed = claim.blocking_inputs().any(|input| input.offsets.start == offset);
+    let is_unfinished = claim.unacknowledged(offset).is_some();
+
+    Bystander::of(claiming, claim).filter(|_| is_unfinished && !has_failed)
 }
 
 /// The error for an [`Action::Skip`] whose second offset is not `end`, the offset after the record or batch.
@@ -495,6 +528,7 @@ fn rejected_total_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingReco
         attempts: total.attempts,
         next: offset + 1,
         is_stopped: false,
+        is_in_batch: false,
         is_held: false,
         is_total: true,
         timer: None,
@@ -512,6 +546,7 @@ fn failing_timer_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingRecor
         attempts: timer.report.attempts,
         next: offset + 1,
         is_stopped: false,
+        is_in_batch: false,
         is_held: false,
         is_total: false,
         timer: Some(timer.number),

@@ -12,6 +12,7 @@ pub(super) mod discarding;
 pub(super) mod flushing;
 pub(super) mod group;
 pub(super) mod handle;
+mod hung_batches;
 pub(super) mod key_sampling;
 pub(super) mod members;
 pub(super) mod offsets;

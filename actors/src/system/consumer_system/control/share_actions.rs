@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::{ACTOR_ENDED, FaultKind};
+use kafka_troupe_proto::health::{ACTOR_ENDED, FaultKind, PAUSED_BY_OPERATOR};
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 use tokio::time::timeout;
 
@@ -19,7 +19,7 @@ use crate::actors::stream_queue::PassedOver;
 use crate::base::clock;
 use crate::data::record::Record;
 use crate::system::consumer_system::kind::Holding;
-use crate::system::consumer_system::recovery::{CANCEL_TIMEOUT, SkipOutcome};
+use crate::system::consumer_system::recovery::{ActionOutcome, CANCEL_TIMEOUT, SkipOutcome};
 use crate::system::consumer_system::sharing::Share;
 
 impl ConsumerHandle {
@@ -81,13 +81,13 @@ impl Share {
     }
 
     /// Cancels the call with a record that is given up, if a stream has one.
-    async fn cancel_call(&self, given_up: &StalledRecord) -> SkipOutcome {
+    async fn cancel_call(&self, given_up: &StalledRecord) -> ActionOutcome {
         let calls = self.streams.iter().map(|stream| &stream.calls).filter(|calls| calls.running() > 0);
         let ends = join_all(calls.map(|calls| calls.cancel(given_up)));
         let call_may_finish = timeout(CANCEL_TIMEOUT, ends).await.is_err();
 
         self.leave_waiting_records_if_stuck();
-        SkipOutcome { call_may_finish }
+        ActionOutcome { call_may_finish, letter_is_pending: false }
     }
 
     /// A call that is stuck keeps its place. If no place is left, the records that wait for one would block
@@ -115,7 +115,7 @@ impl Share {
         }
 
         self.reject(&stalled);
-        Ok(self.cancel_call(&stalled).await)
+        Ok(SkipOutcome { call_may_finish: self.cancel_call(&stalled).await.call_may_finish })
     }
 
     fn skip_to(&self, key: &TopicPartition, next: i64) -> bool {
@@ -141,6 +141,7 @@ impl Share {
             next: stalled.next(),
             record: record_of(&stalled),
             is_stopped: stalled.stop.is_some(),
+            is_in_batch: false,
             is_held: stalled.kind == FaultKind::RecordHeld,
             attempts: stalled.attempts,
             why: stalled.why,
@@ -150,7 +151,11 @@ impl Share {
         })
     }
 
-    pub(super) async fn act(&self, key: &TopicPartition, action: Action) -> Result<SkipOutcome, ActionError> {
+    pub(super) async fn act(
+        &self,
+        key: &TopicPartition,
+        action: Action,
+    ) -> Result<ActionOutcome, ActionError> {
         let backlog = &self.member.backlog;
         let refuse = |why| Err(ActionError::Refused(why));
 
@@ -190,7 +195,7 @@ impl Share {
             Action::SkipTimer(number) => return Err(no_timer(number)),
             Action::DiscardOutput(offset) => return Err(no_total(offset)),
             Action::Pause => {
-                let was_paused = backlog.set_pause(key, Some("paused by an operator"));
+                let was_paused = backlog.set_pause(key, Some(PAUSED_BY_OPERATOR));
                 if was_paused {
                     return refuse(format!("{key} is already paused"));
                 }
@@ -205,14 +210,15 @@ impl Share {
             }
         }
 
-        Ok(SkipOutcome::default())
+        Ok(ActionOutcome::default())
     }
 }
 
 fn record_of(stalled: &StalledRecord) -> Result<Record, String> {
     match &stalled.record {
         Some(record) => Ok(record.clone()),
-        None => Err("the record is unreadable or blocks its thread, and can only be skipped".to_owned()),
+        None if stalled.stop.is_some() => Err("the record is unreadable, and can only be skipped".to_owned()),
+        None => Err("only the blocked handler has the record, so it can only be skipped".to_owned()),
     }
 }
 

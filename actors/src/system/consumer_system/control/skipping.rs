@@ -7,10 +7,11 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 
 use super::actions::{Action, ActionError};
+use super::hung_batches::Bystander;
 use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::kind::Holding;
-use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Recovery, SkipOutcome};
+use crate::system::consumer_system::recovery::{NotGivenUp, Recovery, SkipOutcome};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// Why [`ConsumerHandle::skip`] has given up no record.
@@ -46,6 +47,13 @@ pub enum SkipError {
         /// The offset after the batch.
         resume_at: i64,
     },
+    /// The record is one of a batch whose call has not returned, so another may be at fault. That call is
+    /// cancelled, and its records are delivered one by one.
+    #[error(
+        "skip {0}: any record of the running batch may be at fault, so they are now delivered one by one; \
+         skip the record that health names next"
+    )]
+    InBatch(TopicPartition),
     /// The partition waits for a rejected total, at which no single record is at fault.
     #[error("skip {partition}: {}", discard_advice(&partition.topic, partition.partition, *offset))]
     #[non_exhaustive]
@@ -203,17 +211,26 @@ async fn skip(
         return Err(SkipError::RejectedTotal { partition, offset: total.offset });
     }
 
+    let has_failed = reported.is_some();
     let input = reported.or_else(|| claim.unacknowledged(offset)).ok_or_else(not_blocking)?;
+
+    match Bystander::of(&claiming, &claim).filter(|_| !has_failed) {
+        Some(Bystander::InBatch) => {
+            claim.split_batches();
+            return Err(SkipError::InBatch(partition));
+        }
+        Some(Bystander::BehindBatch) => return Err(not_blocking()),
+        None => {}
+    }
+
     // an input of several offsets is an unreadable batch
     if input.offsets.end != offset + 1 {
         return Err(SkipError::UnreadableBatch { partition, offset, resume_at: input.offsets.end });
     }
 
-    let (outcome, skipped) =
-        Recovery::give_up_on_request(&claiming, claim, input, GiveUpKind::ManualSkip).await;
-    match outcome {
-        Outcome::Done => Ok(skipped),
-        Outcome::NotOwned => Err(SkipError::NotOwned(partition.clone())),
-        Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking()),
+    match Recovery::give_up_on_request(&claiming, claim, input, None).await {
+        Ok(outcome) => Ok(SkipOutcome { call_may_finish: outcome.call_may_finish }),
+        Err(NotGivenUp::NotOwned) => Err(SkipError::NotOwned(partition.clone())),
+        Err(_) => Err(not_blocking()),
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
 use kafka_troupe_proto::collections::SharedSort;
-use kafka_troupe_proto::health::{Fault, FaultKind};
+use kafka_troupe_proto::health::{ABANDONED_CALL, Fault, FaultKind};
 use tokio::time::Instant;
 
 use super::Ctx;
@@ -110,6 +110,7 @@ impl RunningCall {
             Some(ActorStep::Flush) => {
                 (FaultKind::FlushStuck, "the flush of the partition's actor has not returned")
             }
+            None if self.claim.gate.has_ended() => (FaultKind::HandlerStuck, ABANDONED_CALL),
             None => (FaultKind::HandlerStuck, "the handler has not answered"),
         }
     }

@@ -28,7 +28,9 @@ use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
 #[cfg(feature = "share")]
 pub(super) use on_request::CANCEL_TIMEOUT;
-pub use on_request::SkipOutcome;
+pub(super) use on_request::NotGivenUp;
+use on_request::Request;
+pub use on_request::{ActionOutcome, SkipOutcome};
 
 /// Why a claim is replaced.
 #[derive(Clone)]
@@ -67,6 +69,8 @@ pub(super) enum GiveUpKind {
     ReportedByCaller,
     /// The next transaction commits this dead letter in place of the record's output.
     LetterInTransaction(Arc<Letter>),
+    /// An operator's dead letter. It takes part in a transaction if it can, and is otherwise written first.
+    RequestedLetter(Arc<Letter>),
 }
 
 /// How a recovery has ended.
@@ -89,13 +93,13 @@ pub(super) struct Recovery<'a> {
     reason: Reason,
     /// Set if the loop that pulls the partition has asked for this recovery.
     taken_back: Option<TakenBack>,
-    /// Set if the application or an operator has asked to give up a record: what they are told.
-    requested: Option<SkipOutcome>,
+    /// Set if the application or an operator has asked to give up a record.
+    request: Option<Request>,
 }
 
 impl<'a> Recovery<'a> {
     pub(super) fn new(claiming: &'a Claiming, claim: Arc<OwnedPartition>, reason: Reason) -> Self {
-        Self { claiming, claim, reason, taken_back: None, requested: None }
+        Self { claiming, claim, reason, taken_back: None, request: None }
     }
 
     /// Makes the drain neither wait for the record that a pulled stream has taken back, nor acknowledge it. A
@@ -378,15 +382,23 @@ impl<'a> Recovery<'a> {
             return self.install(claim.renewed(), Outcome::NotBlocking);
         }
 
-        if let GiveUpKind::LetterInTransaction(letter) = kind {
-            let letter = Arc::clone(letter);
-            let copy = claim.renewed().replacing(
-                record,
-                Arc::new(move |claim| {
-                    let _ = letter.stage(claim);
-                }),
-            );
-            return self.install(copy, Outcome::Done);
+        match kind {
+            GiveUpKind::RequestedLetter(letter) if !self.has_transaction_for(record) => {
+                if !self.store_letter(letter).await {
+                    return self.install(claim.renewed(), Outcome::NotBlocking);
+                }
+            }
+            GiveUpKind::RequestedLetter(letter) | GiveUpKind::LetterInTransaction(letter) => {
+                let letter = Arc::clone(letter);
+                let copy = claim.renewed().replacing(
+                    record,
+                    Arc::new(move |claim| {
+                        let _ = letter.stage(claim);
+                    }),
+                );
+                return self.install(copy, Outcome::Done);
+            }
+            GiveUpKind::ManualSkip | GiveUpKind::ReportedByCaller => {}
         }
 
         // Record 10 is given up while 8 is unsettled. A commit of 11 would lose 8, so the copy starts at 8

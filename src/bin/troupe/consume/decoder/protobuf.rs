@@ -35,6 +35,11 @@ impl Protobuf {
 
         if !types.has_message(message) {
             let known: Vec<String> = types.message_names().take(MAX_LISTED).collect();
+            if known.is_empty() {
+                return Err(format!(
+                    "{file}: the descriptor set has no message; check that it is the right file"
+                ));
+            }
             return Err(format!(
                 "{file}: unknown message {message}; use one of {}",
                 excerpt(&known.join(", "), MAX_LISTED_BYTES)

@@ -7,6 +7,7 @@ use kafka_troupe_proto::config::nearest;
 
 use super::encoding::Encoding;
 use super::lines::find;
+use crate::servers::MAX_WARNINGS;
 
 const KEY_SEPARATOR: &str = "key.separator";
 const HEADERS_DELIMITER: &str = "headers.delimiter";
@@ -63,6 +64,7 @@ impl Format {
         for (key, value) in properties {
             check_property(key, value)?;
         }
+        warn_of_unknown(properties);
 
         let get = |wanted: &str| {
             let found = properties.iter().rfind(|(key, _)| key == wanted);
@@ -221,6 +223,22 @@ impl Separator {
     }
 }
 
+fn warn_of_unknown(properties: &[(String, String)]) {
+    let mut unknown = properties.iter().map(|(key, _)| key).filter(|key| !KEYS.contains(&key.as_str()));
+
+    for key in unknown.by_ref().take(MAX_WARNINGS) {
+        say!(
+            "warning: {key} is not a property of the input, and is ignored; a producer's needs \
+             --producer-property"
+        );
+    }
+
+    let omitted = unknown.count();
+    if omitted > 0 {
+        say!("warning: {omitted} more properties of the input are ignored");
+    }
+}
+
 /// Refuses or warns about a property that is probably a mistake. A misspelled key is an error, because
 /// records that were split wrongly cannot be taken back.
 fn check_property(key: &str, value: &str) -> Result<(), String> {
@@ -228,10 +246,6 @@ fn check_property(key: &str, value: &str) -> Result<(), String> {
         if let Some(meant) = nearest(key, KEYS.into_iter()) {
             return Err(format!("{key} is not a property of the input: did you mean {meant}?"));
         }
-        say!(
-            "warning: {key} is not a property of the input, and is ignored; a producer's needs \
-             --producer-property"
-        );
         return Ok(());
     }
 

@@ -200,7 +200,9 @@ impl GatheringDriver {
     /// Calls the handler with the records that it has just decoded.
     fn call(&mut self, mut work: Work, callee: &mut dyn GatheredCallee) {
         work.first_run().call_start = self.batches.intake.handling.doubt.call_start();
+        work.claims_if_several().for_each(|claim| claim.calls.batch_began());
         self.pending.timer.interrupt();
+
         let answer = self
             .pending
             .call(work, callee, |callee, work, wrapped| Ok(callee.call_with_batch(work.runs(), wrapped)));
@@ -211,6 +213,8 @@ impl GatheringDriver {
 
     /// Continues after a call or a wait.
     fn ended(&mut self, work: Work, outcome: PendingOutcome) {
+        work.claims_if_several().for_each(|claim| claim.calls.batch_ended());
+
         match (work, outcome) {
             (Work::Batch(batch), PendingOutcome::Answer(result)) => self.batches.answered(batch, result),
             (Work::Batch(_), PendingOutcome::Time | PendingOutcome::Letter) => {
@@ -244,6 +248,9 @@ impl Drop for GatheringDriver {
         }
 
         let cancelled = self.pending.cancel();
+        for call in &cancelled {
+            call.records.claims_if_several().for_each(|claim| claim.calls.batch_ended());
+        }
         self.batches.close(&cancelled);
     }
 }

@@ -43,9 +43,19 @@ impl Work {
         }
     }
 
-    /// Whether a skip has cancelled the calls of any of its partitions.
+    /// Whether a skip has cancelled the calls of any of its partitions, or has asked to split this batch.
     pub(super) fn is_cancelled(&self) -> bool {
-        self.runs().iter().any(|queued| queued.run.claim.calls.is_cancelled())
+        let is_cancelled = self.runs().iter().any(|queued| queued.run.claim.calls.is_cancelled());
+        is_cancelled || self.claims_if_several().any(|claim| claim.calls.wants_split())
+    }
+
+    /// The claim of each run, unless the call has only one record.
+    pub(super) fn claims_if_several(&self) -> impl Iterator<Item = &OwnedPartition> {
+        let runs = match self.runs() {
+            [only] if only.len() == 1 => &[],
+            runs => runs,
+        };
+        runs.iter().map(|queued| &*queued.run.claim)
     }
 
     pub(super) fn first_run(&mut self) -> &mut QueuedRun {

@@ -17,7 +17,7 @@ use super::{Batches, Work};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::delivery::gathering::queued_run::{QueuedRun, SplitAtFailure};
 use crate::actors::stream_queue::delivery::in_flight::{Awaited, Cancelled};
-use crate::actors::stream_queue::errors::cause::{Cause, Postponed, is_no_attempt};
+use crate::actors::stream_queue::errors::cause::{CancelledBySkip, Cause, Postponed, is_no_attempt};
 use crate::actors::stream_queue::failure::policy::{FailureOutcome, Marks};
 use crate::actors::stream_queue::shared_actor::blame::Blame;
 use crate::actors::stream_queue::shared_actor::suspects::CalledRecord;
@@ -90,6 +90,14 @@ impl Batches {
                 }
             }
             Err(error) if error.is::<Postponed>() => self.backlog.put_back(batch.into_iter()),
+            // The batch has hung, and only calls of one record can show which is at fault.
+            Err(error) if error.is::<CancelledBySkip>() => {
+                for queued in &mut batch {
+                    queued.limit = 1;
+                }
+                self.backlog.put_back(batch.into_iter());
+                self.forget_ended();
+            }
             Err(error) if batch.iter().any(|queued| is_no_attempt(&error, &queued.run.claim)) => {
                 self.backlog.put_back(batch.into_iter());
                 self.forget_ended();
