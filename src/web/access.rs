@@ -22,6 +22,9 @@ use super::routes::Request;
 /// How a browser relates the page that makes a request to its target.
 pub(super) const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
+/// Marks the request by which the page finds out why its events do not come.
+pub(super) const REQUESTED_WITH: HeaderName = HeaderName::from_static("x-requested-with");
+
 const BASIC_CHALLENGE: &str = r#"Basic realm="Troupe""#;
 const BEARER_CHALLENGE: &str = r#"Bearer realm="Troupe""#;
 
@@ -205,8 +208,8 @@ impl Access {
     }
 }
 
-/// Adapts a refusal to a request that the page makes by itself. A browser would hold that request behind a
-/// login dialog, and the page would take the wait for a lost connection.
+/// Adapts a refusal to a request with [`REQUESTED_WITH`]. A browser would hold that request behind a login
+/// dialog, as it does the events, and the page would take the wait for a lost connection.
 pub(super) fn without_login_dialog(mut refusal: Response) -> Response {
     if refusal.status() == StatusCode::UNAUTHORIZED {
         refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(BEARER_CHALLENGE));

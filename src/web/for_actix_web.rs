@@ -9,7 +9,7 @@ use http::HeaderValue;
 use http::header::{ACCEPT, AUTHORIZATION, HOST, ORIGIN};
 
 use super::Dashboard;
-use super::access::SEC_FETCH_SITE;
+use super::access::{REQUESTED_WITH, SEC_FETCH_SITE};
 use super::peers::PASSED_ON;
 use super::response::{Body, HEADERS, Response};
 use super::routes::{self, Mounted, Request};
@@ -71,7 +71,7 @@ pub(super) fn from_actix(request: &HttpRequest) -> Request {
     let mut copy = Request::default();
     *copy.uri_mut() = request.uri().to_string().parse().unwrap_or_default();
 
-    for name in [ACCEPT, AUTHORIZATION, HOST, ORIGIN, SEC_FETCH_SITE, PASSED_ON] {
+    for name in [ACCEPT, AUTHORIZATION, HOST, ORIGIN, SEC_FETCH_SITE, PASSED_ON, REQUESTED_WITH] {
         let values = request.headers().get_all(name.as_str());
         for value in values.filter_map(|value| HeaderValue::from_bytes(value.as_bytes()).ok()) {
             copy.headers_mut().append(&name, value);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Dashboard;
-use super::access::without_login_dialog;
+use super::access::{REQUESTED_WITH, without_login_dialog};
 use super::actions::{OPERATIONS, Operation};
 use super::events::events;
 use super::history::{GetReport, Samples};
@@ -160,7 +160,9 @@ impl Route {
                 redirect(&format!("./{last_segment}/{PAGE}"))
             }
 
-            (Self::Events | Self::History, Some(refusal)) => without_login_dialog(refusal),
+            (_, Some(refusal)) if request.headers().contains_key(REQUESTED_WITH) => {
+                without_login_dialog(refusal)
+            }
             (_, Some(refusal)) => refusal,
 
             (Self::Root | Self::File(PAGE_INDEX), None) if has_only_producers => redirect("healthz"),

@@ -12,6 +12,7 @@ import { isUnlocked, queryOf, reason, request } from './requests.js';
 /** @typedef {import('./requests.js').Fields} Fields */
 /** @typedef {import('./requests.js').Partition} Partition */
 /** @typedef {{held?: Held, error?: string}} Reading The result of `actions/record`; empty until there is one. */
+/** @typedef {{claim: string, count: number}} Letters Who owns a partition since when, and how many dead letters that member has stored. */
 
 /** The actions after which the record needs no other. */
 const FINAL_ACTIONS = ['dead-letter', 'skip', 'skip-timer', 'discard-output'];
@@ -21,6 +22,18 @@ const stopOf = (/** @type {Fields} */ fields) => JSON.stringify([fields.get('sta
 
 /** Changes whenever the record must be read again. */
 const versionOf = (/** @type {Fields} */ fields) => JSON.stringify(['state', 'fault', 'stands_since', 'member', 'since'].map(name => fields.get(name)));
+
+/**
+ * @param {Fields} group
+ * @param {Fields} fields Those of a partition.
+ * @returns {Letters}
+ */
+function lettersOf(group, fields) {
+  /** @type {Fields[]} */
+  const streams = [...group.get('members').get(fields.get('member'))?.get('streams').values() ?? []];
+  const count = streams.reduce((sum, stream) => sum + stream.get('dead_letters'), 0);
+  return { claim: JSON.stringify([fields.get('member'), fields.get('since')]), count };
+}
 
 export class Card {
   item;
@@ -50,6 +63,8 @@ export class Card {
   /** The failed attempts in that sample. */
   #attemptsAtClick = 0;
   #isGivenUp = false;
+  /** @type {Letters} As of the last sample before an action began. */
+  #lettersAtClick = { claim: '', count: 0 };
   /** What is said once a transaction has stored the pending letter. */
   #afterCommit = '';
   #wasActedOn = false;
@@ -94,10 +109,10 @@ export class Card {
 
     if (partition && this.#holdsUp) {
       this.#target = this.#targetIn(group, partition);
-      this.#readIfChanged();
+      this.#readIfChanged(group.get('at'));
     }
     this.#followRetry(fields);
-    this.#followLetter(fields);
+    if (fields) this.#followLetter(fields, lettersOf(group, fields));
 
     const state = [this.#target.fields.get('state'), this.#target.fields.get('paused') && 'paused'].filter(Boolean).join(', ');
     text(this.#tag, this.isFinished ? this.#endOf(fields) : state);
@@ -126,12 +141,27 @@ export class Card {
     return fields !== undefined && !fields.has('share') && !(fields.get('committed') > this.#offset);
   }
 
-  /** Replaces the note about a pending letter, once a commit has passed its record. */
-  #followLetter(/** @type {Fields | undefined} */ fields) {
-    if (!this.#afterCommit || !fields || this.#isUncommitted(fields)) return;
-    say(this.#row.outcome, 'good', this.#afterCommit);
-    this.#afterCommit = '';
-    this.#isGivenUp = true;
+  /**
+   * Replaces the note about a pending letter. A commit alone proves no letter: a skip or the next owner may have passed the record.
+   * @param {Fields} fields
+   * @param {Letters} letters
+   */
+  #followLetter(fields, letters) {
+    if (!this.#afterCommit) {
+      if (!this.#row.isBusy) this.#lettersAtClick = letters;
+      return;
+    }
+
+    const isSameClaim = letters.claim === this.#lettersAtClick.claim;
+    const isCommitted = !this.#isUncommitted(fields);
+
+    if (isCommitted && isSameClaim && letters.count > this.#lettersAtClick.count) {
+      say(this.#row.outcome, 'good', this.#afterCommit);
+      this.#afterCommit = '';
+      this.#isGivenUp = true;
+    } else if (isCommitted || !isSameClaim) {
+      say(this.#row.outcome, 'warn', `This page has not seen the letter of ${this.#place} stored. The record may have been skipped or delivered again instead, so look for the letter with troupe dead-letters list.`);
+    }
   }
 
   /** The tag of a finished card. */
@@ -140,9 +170,12 @@ export class Card {
     return this.#hasPassed(fields) ? 'passed' : 'not reported now';
   }
 
-  async #readIfChanged() {
+  /** @param {number} sampledAt */
+  async #readIfChanged(sampledAt) {
     const { fields, query } = this.#target;
-    const version = isUnlocked() && fields.get('fault') !== 'state_unusable' ? versionOf(fields) : '';
+    // A batch that anybody has split may hang at the same record, and the partition then looks unchanged.
+    const sample = this.#reading.held?.in_batch ? sampledAt : '';
+    const version = isUnlocked() && fields.get('fault') !== 'state_unusable' ? versionOf(fields) + sample : '';
     if (version === this.#version) return;
     this.#version = version;
     if (!version) return;
@@ -159,7 +192,8 @@ export class Card {
       if (!this.#afterCommit) say(this.#row.outcome, 'warn', `${this.#place} holds up its partition again.`);
     }
     // A record that has just passed can no longer be read, and its card keeps what it has.
-    if (reading.held || !this.#reading.held) this.#reading = reading;
+    const isNew = JSON.stringify(reading) !== JSON.stringify(this.#reading);
+    if (isNew && (reading.held || !this.#reading.held)) this.#reading = reading;
     this.#redraw();
   }
 
@@ -207,8 +241,6 @@ export class Card {
   /** @param {Choice | null} done */
   #ended(done) {
     this.#wasActedOn = true;
-    // a split batch may hang at the same record, and its state then looks unchanged
-    if (this.#reading.held?.in_batch) setTimeout(() => { this.#version = ''; }, 1000);
     this.#isGivenUp = done !== null && FINAL_ACTIONS.includes(done.action);
     this.#afterCommit = done && this.#row.outcome.textContent === LETTER_IS_PENDING ? done.done : '';
     this.#retriedStop = done?.action === 'retry' ? this.#stopAtClick : '';

@@ -39,6 +39,7 @@ let sampledBy;
 export function follow(changed) {
   tell = changed;
   listen();
+  setInterval(findRefusal, RECONNECTION);
   document.addEventListener('visibilitychange', () => {
     clearTimeout(unseen);
     if (document.hidden) unseen = setTimeout(rest, UNSEEN);
@@ -97,21 +98,21 @@ function listen() {
   its.addEventListener('closing', () => become('lost'));
   // the browser reconnects by itself, except after an HTTP error
   its.addEventListener('error', () => {
-    if (link.is !== 'ended') become('lost');
-    if (its.readyState === EventSource.CLOSED) afterHttpError(its);
+    if (!['ended', 'refused'].includes(link.is)) become('lost');
+    if (its.readyState === EventSource.CLOSED) setTimeout(() => events === its && link.is !== 'refused' && listen(), 2000);
   });
 }
 
-/** An `EventSource` does not tell its status, so another request finds out whether trying again can help. */
-async function afterHttpError(failed) {
-  const response = await fetch(route('history', {})).catch(() => null);
-  if (events !== failed) return;
-  if (![401, 403].includes(response?.status)) return void setTimeout(() => events === failed && listen(), 2000);
+/** An `EventSource` does not tell its status, so another request finds out whether a lost connection is a refused one. */
+async function findRefusal() {
+  if (link.is !== 'lost' || !events) return;
+
+  const response = await fetch(route('history', {}), { headers: { 'X-Requested-With': 'fetch' } }).catch(() => null);
+  if (![401, 403].includes(response?.status)) return;
 
   const { error } = await response.json().catch(() => ({ error: 'a proxy gives no reason' }));
   link.refusal = response.status === 401 ? 'The server no longer accepts your login. Reload the page, and enter the current token.' : `The server refuses this page: ${error}.`;
-  rest();
-  become('refused');
+  if (link.is === 'lost') become('refused');
 }
 
 function heard() {

@@ -26,9 +26,7 @@ async fn assert_status(server: Server, dashboard: &Dashboard, headers: &[(&str, 
             assert_eq!(body == json!({ "well": true }), status != 200, "{headers:?}: {body}");
         } else {
             assert_eq!(response.status(), status, "{path} {headers:?}");
-            // the page's own requests must not wait behind a login dialog
-            let has_dialog = status == 401 && !["/history", "/events"].contains(path);
-            assert_eq!(header(&response, "www-authenticate").starts_with("Basic"), has_dialog);
+            assert_eq!(header(&response, "www-authenticate").starts_with("Basic"), status == 401);
         }
     }
 }

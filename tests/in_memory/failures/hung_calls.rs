@@ -2,6 +2,7 @@
 
 use kafka_troupe::error::SkipError;
 use kafka_troupe::producer::Outgoing;
+use kafka_troupe::testkit::StoredRecord;
 use kafka_troupe::{Gather, SkipOutcome};
 use kafka_troupe_actors::consumer_system::actions::Action as Click;
 
@@ -104,7 +105,7 @@ fn a_hung_batch_is_split_so_that_only_the_record_that_hangs_is_given_up() {
         let output = builder.output();
         let gather = Gather::records(4).wait(secs(2));
         let subscribed = topic().on_failure(retry(0)).handle_gathered_async(gather, async move |batch| {
-            for record in batch.iter() {
+            for record in &batch {
                 output.emit(record, Outgoing::to(OUT).value(record.text().as_bytes()))?;
             }
             if batch.iter().any(|record| record.text() == "hangs") {
@@ -124,7 +125,7 @@ fn a_hung_batch_is_split_so_that_only_the_record_that_hangs_is_given_up() {
         assert!(!member.skip("orders", 0, 1).await.unwrap().call_may_finish);
         sleep(secs(20)).await;
 
-        let mut values = Vec::from_iter(cluster.records(OUT).iter().map(|record| record.text()));
+        let mut values = Vec::from_iter(cluster.records(OUT).iter().map(StoredRecord::text));
         values.sort();
         assert_eq!(values, ["before", "behind", "beside"]);
         assert_eq!([committed(cluster, 0), committed(cluster, 1)], [Some(3), Some(1)]);
@@ -164,4 +165,20 @@ fn with_exactly_once_a_letter_is_pending_unless_a_call_keeps_its_stream_from_sta
             assert_eq!((cluster.records(DEAD).len(), committed(cluster, 0)), (1, Some(1)));
         });
     }
+}
+
+#[test]
+fn an_operator_can_only_dead_letter_a_record_of_a_batch_that_cannot_be_cancelled() {
+    run_way(Way::BatchMailbox, async |cluster| {
+        produce_batch(cluster, &["good", "hangs"]);
+        let builder = builder(cluster, "a", &[LETTER_TOPIC]);
+        let member = hanging(Way::BatchMailbox).0.spawn(builder, "orders").await.unwrap();
+        sleep(secs(40)).await;
+
+        for click in [Click::Retry(0), Click::Skip(0, 1)] {
+            let refusal = member.act(orders(0), click).await.unwrap_err();
+            assert_mentions(&refusal.to_string(), &["cannot be cancelled", "dead-letter"]);
+        }
+        assert!(member.act(orders(0), Click::DeadLetter(0)).await.unwrap().call_may_finish);
+    });
 }

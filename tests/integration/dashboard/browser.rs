@@ -147,7 +147,8 @@ impl Browser {
     pub async fn centre_of(&self, selector: &str) -> (f64, f64) {
         let script = format!(
             "const element = document.querySelector({});
-             if (element.getBoundingClientRect().bottom > innerHeight - 100) element.scrollIntoView({{ block: 'center' }});
+             const {{ top, bottom }} = element.getBoundingClientRect();
+             if (top < 200 || bottom > innerHeight - 100) element.scrollIntoView({{ block: 'center' }});
              const box = element.getBoundingClientRect();
              return [box.x + box.width / 2, box.y + box.height / 2].map(Math.round)",
             json!(selector)

@@ -106,7 +106,7 @@ async fn a_second_click_gives_up_no_second_record_and_the_result_appears_at_the_
         browser.shoot(&format!("two-clicks-{width}")).await;
     }
 
-    click(&browser, "#clear-cards").await;
+    browser.click_at(browser.centre_of("#clear-cards").await).await;
     until_count(&browser, "#held > li", 1).await;
     browser.check_requests().await;
     browser.end(server).await;

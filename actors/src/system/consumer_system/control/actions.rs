@@ -12,7 +12,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 
-use super::hung_batches::Bystander;
+use super::hung_batches::{Bystander, split};
 use crate::actors::stream_queue::{Destination, Failure, Handling, Letter};
 use crate::data::record::Record;
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition, PausedBy};
@@ -22,6 +22,9 @@ use crate::system::consumer_system::kind::Holding;
 pub use crate::system::consumer_system::recovery::ActionOutcome;
 use crate::system::consumer_system::recovery::{NotGivenUp, Recovery};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
+
+const BLOCKING_BATCH: &str = "the batch's call cannot be cancelled, and any of its records may be at fault; \
+                              repair what it waits for, or use dead-letter, which keeps a copy of this one";
 
 /// An operator's request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,7 +197,7 @@ async fn inspect(
         Err(error) => return failing_timer_at(claim, offset).ok_or(error),
     };
     let bystander = bystander_at(claiming, claim, offset);
-    if bystander == Some(Bystander::BehindBatch) {
+    if bystander == Some(Bystander::Waiting) {
         return Err(not_blocking(offset));
     }
 
@@ -353,14 +356,16 @@ async fn perform(
 
     match (action, bystander) {
         (Action::Retry(_), Some(Bystander::InBatch)) => {
-            claim.split_batches();
-            return Ok(done);
+            return if split(&claim).await { Ok(done) } else { refuse(BLOCKING_BATCH.to_owned()) };
+        }
+        (Action::Retry(_) | Action::Skip(..), Some(Bystander::InBlockingBatch)) => {
+            return refuse(BLOCKING_BATCH.to_owned());
         }
         (Action::Skip(..) | Action::DeadLetter(_), Some(Bystander::InBatch)) => {
             let why = "any record of the running batch may be at fault; retry delivers them one by one";
             return refuse(why.to_owned());
         }
-        (Action::Skip(offset, _) | Action::DeadLetter(offset), Some(Bystander::BehindBatch)) => {
+        (Action::Skip(offset, _) | Action::DeadLetter(offset), Some(Bystander::Waiting)) => {
             return Err(not_blocking(offset));
         }
         _ => {}

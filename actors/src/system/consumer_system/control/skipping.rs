@@ -219,8 +219,8 @@ async fn skip(
             claim.split_batches();
             return Err(SkipError::InBatch(partition));
         }
-        Some(Bystander::BehindBatch) => return Err(not_blocking()),
-        None => {}
+        Some(Bystander::Waiting) => return Err(not_blocking()),
+        Some(Bystander::InBlockingBatch) | None => {}
     }
 
     // an input of several offsets is an unreadable batch

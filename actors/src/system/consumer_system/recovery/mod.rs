@@ -26,11 +26,9 @@ use super::claiming::Claiming;
 use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip, CommitStart, SeekError};
 use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
-#[cfg(feature = "share")]
-pub(super) use on_request::CANCEL_TIMEOUT;
-pub(super) use on_request::NotGivenUp;
 use on_request::Request;
 pub use on_request::{ActionOutcome, SkipOutcome};
+pub(super) use on_request::{CANCEL_TIMEOUT, NotGivenUp};
 
 /// Why a claim is replaced.
 #[derive(Clone)]
