@@ -40,6 +40,13 @@ async fn a_token_guards_everything_but_the_verdict_of_probes(server: Server) {
     for right in ["Bearer a:b", "bearer a:b", "Basic dTphOmI=", "Basic OmE6Yg=="] {
         assert_status(server, &dashboard, &[("authorization", right)], 200).await;
     }
+
+    // the page's question about a refusal must not wait behind a login dialog
+    let app = app!(server, "/t", &dashboard);
+    let request = test::TestRequest::get().uri("/t/history").insert_header(("x-requested-with", "fetch"));
+    let refusal = test::call_service(&app, request.to_request()).await;
+    assert!(header(&refusal, "www-authenticate").starts_with("Bearer"));
+
     assert!(dashboard.with_token(" \n").is_err());
 }
 

@@ -95,6 +95,15 @@ fn a_call_that_is_not_stuck_yet_is_cancelled_only_after_the_drain() {
 
 #[test]
 fn a_hung_batch_is_split_so_that_only_the_record_that_hangs_is_given_up() {
+    give_up_the_record_that_hangs_a_batch(async |member| {
+        assert!(matches!(member.skip("orders", 0, 0).await, Err(SkipError::InBatch(_))));
+    });
+    give_up_the_record_that_hangs_a_batch(async |member| {
+        member.act(orders(0), Click::Retry(0)).await.unwrap();
+    });
+}
+
+fn give_up_the_record_that_hangs_a_batch(split: impl AsyncFnOnce(&ConsumerHandle)) {
     let cluster = || prepared_for(Way::GatheredClosure, cluster_in(Group::Cooperative, 1), 2).topic(OUT, 1);
 
     run_on(cluster, async |cluster| {
@@ -117,7 +126,7 @@ fn a_hung_batch_is_split_so_that_only_the_record_that_hangs_is_given_up() {
         sleep(secs(50)).await;
 
         member.act(orders(0), Click::Skip(0, 1)).await.unwrap_err();
-        assert!(matches!(member.skip("orders", 0, 0).await, Err(SkipError::InBatch(_))));
+        split(&member).await;
         sleep(secs(40)).await;
 
         let [stuck] = status(&member).await.stuck.try_into().unwrap();

@@ -1,13 +1,16 @@
 //! An operator's click does what it says: with several held records, a hung call, and a paused partition.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
 
 use kafka_troupe::testkit::{TestCluster, TestRecord};
 use kafka_troupe::web::Dashboard;
 use kafka_troupe::{
-    ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, Record, Subscribed, Subscription, Then,
+    ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, Gather, Record, Subscribed, Subscription,
+    Then, TopicPartition,
 };
+use kafka_troupe_actors::consumer_system::actions::Action;
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, until_async};
 
 use crate::dashboard::actions::{click, unlock};
@@ -248,4 +251,40 @@ async fn the_page_says_how_long_a_pause_lasts_and_that_a_restart_has_ended_it() 
 
     browser.forget_log().await;
     browser.end(server).await;
+}
+
+/// A member in memory has only one thread, so this needs a real broker.
+#[actix::test]
+async fn a_batch_that_blocks_its_thread_is_not_reported_as_split() {
+    let cluster = Cluster::shared(KafkaVersion::V4_1_1);
+
+    for (name, is_retry) in [("blocked-batch-retry", true), ("blocked-batch-skip", false)] {
+        cluster.create_topic(name, 1, 1).unwrap();
+        cluster.produce(name, ["first", "second"].map(ProduceRecord::value)).unwrap();
+
+        let is_blocked = Arc::new(AtomicBool::new(true));
+        let blocks = Arc::clone(&is_blocked);
+        let gather = Gather::records(2).wait(Duration::from_secs(20));
+        let subscribed = Subscription::topic(name).handle_gathered_async(gather, async move |_| {
+            while blocks.load(SeqCst) {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            anyhow::Ok(())
+        });
+
+        let config = ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap().as_str()).group_id(name);
+        let config = config.property("troupe.handler.stuck.ms", "1000").build().unwrap();
+        let member = ConsumerSystem::builder(config).subscription(subscribed).start().await.unwrap();
+        until_async("a stuck call", async || !member.status().await.unwrap().stuck.is_empty()).await;
+
+        if is_retry {
+            let refusal = member.act(TopicPartition::new(name, 0), Action::Retry(0)).await.unwrap_err();
+            assert!(refusal.to_string().contains("cannot be cancelled"), "{refusal}");
+        } else {
+            assert!(member.skip(name, 0, 0).await.unwrap().call_may_finish);
+        }
+
+        is_blocked.store(false, SeqCst);
+        member.shutdown().await;
+    }
 }

@@ -7,7 +7,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 
 use super::actions::{Action, ActionError};
-use super::hung_batches::Bystander;
+use super::hung_batches::{Bystander, split};
 use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::claiming::Claiming;
 use crate::system::consumer_system::kind::Holding;
@@ -215,12 +215,10 @@ async fn skip(
     let input = reported.or_else(|| claim.unacknowledged(offset)).ok_or_else(not_blocking)?;
 
     match Bystander::of(&claiming, &claim).filter(|_| !has_failed) {
-        Some(Bystander::InBatch) => {
-            claim.split_batches();
-            return Err(SkipError::InBatch(partition));
-        }
+        Some(Bystander::InBatch) if split(&claim).await => return Err(SkipError::InBatch(partition)),
         Some(Bystander::Waiting) => return Err(not_blocking()),
-        Some(Bystander::InBlockingBatch) | None => {}
+        // A batch that cannot be split has no other way out, and its call may yet handle the record.
+        Some(Bystander::InBatch | Bystander::InBlockingBatch) | None => {}
     }
 
     // an input of several offsets is an unreadable batch
