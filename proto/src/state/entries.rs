@@ -2,7 +2,7 @@
 
 use std::collections::btree_map::Entry as Slot;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Add, Bound, Range, Sub};
 
 use super::ShortBytes;
 
@@ -44,9 +44,32 @@ pub struct Size {
     pub bytes: usize,
 }
 
+impl Size {
+    /// The size of one entry, or of none.
+    pub(super) fn of(key: &[u8], entry: Option<&Entry>) -> Self {
+        Self { entries: u64::from(entry.is_some()), bytes: bytes_of(key, entry) }
+    }
+}
+
+impl Add for Size {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { entries: self.entries + other.entries, bytes: self.bytes.saturating_add(other.bytes) }
+    }
+}
+
+impl Sub for Size {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self { entries: self.entries - other.entries, bytes: self.bytes - other.bytes }
+    }
+}
+
 /// An estimate of the memory for an entry, or 0 without one.
 #[inline]
-fn bytes_of(key: &[u8], entry: Option<&Entry>) -> usize {
+pub(super) fn bytes_of(key: &[u8], entry: Option<&Entry>) -> usize {
     let Some(entry) = entry else { return 0 };
 
     let in_index = if entry.due().is_some() { key.len() + DUE_OVERHEAD } else { 0 };
@@ -140,6 +163,33 @@ impl Entries {
         self.bytes = self.bytes + bytes - bytes_of(key, replaced.as_ref());
         self.move_in_index(key, replaced.as_ref().and_then(Entry::due), due);
         Ok(replaced)
+    }
+
+    /// Removes the entries in `keys` that are not needed, in order, until they add up to `bytes`. Returns their
+    /// size, and the last one's key if they have reached `bytes`.
+    pub(super) fn evict(
+        &mut self,
+        keys: &Range<ShortBytes>,
+        bytes: usize,
+        is_needed: impl Fn(&ShortBytes, &Entry) -> bool,
+    ) -> (Size, Option<ShortBytes>) {
+        let mut evicted = Size::default();
+        let mut last_key = None;
+
+        for (key, entry) in self.by_key.extract_if(keys.clone(), |key, entry| !is_needed(key, entry)) {
+            evicted = evicted + Size::of(&key, Some(&entry));
+            if let Some(due) = entry.due() {
+                self.by_due_time.remove(&(due, key.clone()));
+            }
+
+            if evicted.bytes >= bytes {
+                last_key = Some(key);
+                break;
+            }
+        }
+
+        self.bytes -= evicted.bytes;
+        (evicted, last_key)
     }
 
     #[inline]

@@ -16,7 +16,7 @@
 use std::collections::btree_map::Entry as Slot;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use super::entries::{Entries, NoRoom};
 use super::{Entry, ShortBytes, Size};
@@ -255,7 +255,8 @@ impl Layers {
         Some(highest)
     }
 
-    fn is_base(&self) -> bool {
+    /// Whether all writes are committed.
+    pub fn is_base(&self) -> bool {
         self.attempt.is_empty() && self.open.is_empty() && self.seals.is_empty()
     }
 
@@ -264,6 +265,43 @@ impl Layers {
         for (key, change) in layer {
             self.entries.replace(&key, change.before);
         }
+    }
+}
+
+/// What the [cache](super::disk::Cache) of a copy on disk does. It loads and evicts only keys that no layer
+/// has.
+impl Layers {
+    pub(super) fn load(&mut self, key: &ShortBytes, entry: Entry) {
+        self.successful_size = self.successful_size + Size::of(key, Some(&entry));
+        self.entries.replace(key, Some(entry));
+    }
+
+    /// See [`Entries::evict`].
+    pub(super) fn evict(
+        &mut self,
+        keys: &Range<ShortBytes>,
+        bytes: usize,
+        is_needed: impl Fn(&ShortBytes, &Entry) -> bool,
+    ) -> (Size, Option<ShortBytes>) {
+        let (evicted, last_key) = self.entries.evict(keys, bytes, is_needed);
+
+        self.successful_size = self.successful_size - evicted;
+        (evicted, last_key)
+    }
+
+    /// The due times that the running call sees and their keys, the earliest first.
+    pub(super) fn by_due_time(&self) -> impl Iterator<Item = (i64, &ShortBytes)> {
+        self.entries.by_due_time()
+    }
+
+    /// The committed entry of each key that a layer has, which is what the oldest of them has replaced.
+    pub(super) fn base_of_uncommitted(&self) -> BTreeMap<&ShortBytes, Option<&Entry>> {
+        let seals = self.seals.iter().rev().map(|seal| &seal.changes);
+        let newest_first = [&self.attempt, &self.open].into_iter().chain(seals);
+
+        let mut base = BTreeMap::new();
+        base.extend(newest_first.flatten().map(|(key, change)| (key, change.before.as_ref())));
+        base
     }
 }
 

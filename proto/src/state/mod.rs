@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `entries` | Holds the entries in the order of their keys and of their due times, and knows their size |
 //! | `layers` | Keeps what undoes the writes that are not committed |
+//! | `disk` | Lets the layers hold only a part of the state, and a copy on disk the rest |
 //! | `format` | The records of the changelog |
 //! | `judging` | Decides whether a restored changelog belongs to its claim |
 //!
@@ -11,6 +12,7 @@
 //! together with their output and their offset ([`progress`](crate::progress)). The *mark* is the last record
 //! of a seal in the changelog.
 
+pub mod disk;
 mod entries;
 pub mod format;
 mod judging;
