@@ -85,7 +85,7 @@ groups:
           summary: Transactions keep failing. The log and the dashboard have the cause.
       - alert: TroupeStateNearlyFull
         expr: |
-          sum by (group, consumer_id, topic) (troupe_state_bytes and troupe_state_restoring == 0)
+          sum by (group, consumer_id, topic) (troupe_state_bytes and troupe_state_restoring == 0 unless troupe_state_disk_bytes)
           / max by (group, consumer_id, topic) (troupe_state_max_bytes) > 0.8
         for: 5m
         labels: {severity: warning}

@@ -20,8 +20,9 @@
 //! The guide to [operations](crate::guide::operations) explains each state, and [`FaultKind`] each fault.
 
 pub use kafka_troupe_actors::consumer_system::{
-    ActorMetrics, ActorPanic, DueTimer, GroupMembership, HandlerStatus, OwnMessages, RebalanceEvents,
-    SharePartitionStatus, ShareStatus, SharedActorMetrics, StateStatus, Status, TableStatus, TimerWait,
+    ActorMetrics, ActorPanic, DiskStatus, DueTimer, GroupMembership, HandlerStatus, OwnMessages,
+    RebalanceEvents, SharePartitionStatus, ShareStatus, SharedActorMetrics, StateStatus, Status, TableStatus,
+    TimerWait,
 };
 pub use kafka_troupe_actors::{OutputStatus, ProducerStatus, TransactionStatus};
 pub use kafka_troupe_proto::health::{Fault, FaultKind, Health};

@@ -6,6 +6,9 @@
 //! A contender prints `restored SECONDS` when all its partitions are ready, and `warm` after a fifth of the records. It shuts
 //! down when its standard input ends. The rate and the CPU time count from `warm` until the last offset is committed.
 
+mod disk;
+mod kills;
+
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -14,6 +17,8 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, ValueEnum};
 use troupe_cluster::{Cluster, KafkaVersion, debian_program};
+
+use disk::Disk;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -29,7 +34,7 @@ const TICK: Duration = Duration::from_millis(10);
 #[derive(Parser)]
 struct Arguments {
     /// Print only these tables
-    #[arg(long, value_delimiter = ',', default_values = ["counts", "restores", "jobs", "bound", "joins", "delay"])]
+    #[arg(long, value_delimiter = ',', default_values = ["counts", "restores", "jobs", "bound", "disk", "large", "kills", "joins", "delay"])]
     tables: Vec<Table>,
     /// The records of each job in the table of jobs
     #[arg(long, value_delimiter = ',', default_values_t = [500_000, 5_000_000])]
@@ -43,6 +48,9 @@ struct Arguments {
     /// The numbers of keys, each with one record, that only Troupe restores
     #[arg(long, value_delimiter = ',', num_args = 0.., default_values_t = [500_000, 1_500_000, 5_000_000])]
     restore: Vec<u64>,
+    /// The keys of the deduplicator that is killed
+    #[arg(long, default_value_t = 20_000_000)]
+    killed_keys: u64,
     /// Compare only these contenders
     #[arg(long, value_delimiter = ',', default_values = ["troupe", "streams", "goka"])]
     only: Vec<Contender>,
@@ -67,6 +75,12 @@ enum Table {
     Jobs,
     /// The memory of a member whose partitions each nearly fill its default limit
     Bound,
+    /// State on disk, beside Kafka Streams with RocksDB
+    Disk,
+    /// The memory and the files of 20 million lifetimes on disk
+    Large,
+    /// A deduplicator on disk whose members are killed, and whose copies are spoilt
+    Kills,
     /// An actor behind a handler that forwards, beside the same actor on one topic
     Joins,
     /// The punctuality, the memory and the traffic of a delayed topic
@@ -81,6 +95,8 @@ enum Job {
     Timers,
     Queue,
     Orders,
+    Keep,
+    Deduplicate,
 }
 
 impl Job {
@@ -202,6 +218,12 @@ impl Running {
         Ok(peak.trim().trim_end_matches(" kB").parse::<f64>()? * 1024.0 / 1e6)
     }
 
+    fn kill(mut self) -> Result {
+        self.child.kill()?;
+        self.child.wait()?;
+        Ok(())
+    }
+
     /// `wait` closes the standard input.
     fn shut_down(mut self) -> Result {
         let status = self.child.wait()?;
@@ -224,6 +246,16 @@ struct Figures {
     changelog_megabytes: f64,
     restore_seconds: f64,
     restore_megabytes: f64,
+    /// With a disk: the size of the files at the end.
+    file_megabytes: Option<f64>,
+    /// For Troupe with a disk: the time of a restore that has the copy.
+    restart_seconds: Option<f64>,
+}
+
+/// How fast a contender has handled the input.
+struct Pace {
+    cpu_micros: f64,
+    thousands_per_second: f64,
 }
 
 /// A filled topic.
@@ -232,19 +264,28 @@ struct Input<'a> {
     topic: String,
     keys: u64,
     records: u64,
+    /// The records before those, which the group has handled already.
+    earlier_records: u64,
     /// The figures include the first fifth of the records.
     counts_start: bool,
 }
 
 impl<'a> Input<'a> {
     fn fill(cluster: &'a Cluster, keys: u64, records: u64) -> Result<Self> {
-        let input =
-            Self { cluster, topic: format!("input-{keys}-{records}"), keys, records, counts_start: false };
-        cluster.create_topic(&input.topic, PARTITIONS, 1)?;
+        let topic = format!("input-{keys}-{records}");
+        cluster.create_topic(&topic, PARTITIONS, 1)?;
+
+        Self { cluster, topic, keys, records: 0, earlier_records: 0, counts_start: false }
+            .append(keys, records)
+    }
+
+    /// Adds further records to the topic, which are the input from then on.
+    fn append(self, keys: u64, records: u64) -> Result<Self> {
+        let input = Self { keys, records, earlier_records: self.earlier_records + self.records, ..self };
         input.run_task("fill", &input.topic)?;
 
         // Or the kernel would write the records to disk during a measurement.
-        succeed(Command::new("sync").arg("--file-system").arg(cluster.folder()))?;
+        succeed(Command::new("sync").arg("--file-system").arg(input.cluster.folder()))?;
         Ok(input)
     }
 
@@ -264,21 +305,24 @@ impl<'a> Input<'a> {
         Ok(group)
     }
 
-    fn start(&self, contender: Contender, task: &str, group: &str) -> Result<Running> {
-        let arguments = [task, &self.cluster.bootstrap(), &self.topic, group, &self.records.to_string()];
-        Running::start(contender.command().args(arguments))
+    fn start(
+        &self,
+        contender: Contender,
+        task: &str,
+        group: &str,
+        disk: Option<Disk<'_>>,
+    ) -> Result<Running> {
+        let mut command = contender.command();
+        command.args([task, &self.cluster.bootstrap(), &self.topic, group, &self.records.to_string()]);
+
+        if let Some(disk) = disk {
+            disk.add_arguments(&mut command);
+        }
+        Running::start(&mut command)
     }
 
-    fn measure(&self, Row { contender, job, is_joined }: Row) -> Result<Figures> {
-        let group = self.new_group(contender)?;
-        let changelog = contender.changelog(&group);
-
-        let task = if is_joined { format!("joined-{}", job.task()) } else { job.task() };
-        if is_joined {
-            self.cluster.create_topic(&format!("{group}-fed"), PARTITIONS, 1)?;
-        }
-
-        let running = self.start(contender, &task, &group)?;
+    /// Waits until a contender has committed the input.
+    fn run_to_end(&self, running: &Running, group: &str, is_joined: bool) -> Result<Pace> {
         // A handler that forwards runs ahead of the actor, so a join and its control count from the start.
         let has_warm_up = !self.counts_start;
         if has_warm_up {
@@ -290,43 +334,78 @@ impl<'a> Input<'a> {
         if is_joined {
             running.line("handled")?;
         }
-        self.wait_for_commits(&group)?;
+        self.wait_for_commits(group, self.earlier_records + self.records)?;
         let took = began.elapsed();
 
         let cpu_time = running.cpu_time()? - cpu_when_warm;
-        let megabytes = running.peak_megabytes()?;
-        running.shut_down()?;
-        self.run_task(&format!("verify-{}", job.task()), &changelog)?;
-
-        let restoring = self.start(contender, &task, &group)?;
         let measured_records = (self.records - if has_warm_up { self.records / 5 } else { 0 }) as f64;
-        let figures = Figures {
+        Ok(Pace {
             cpu_micros: cpu_time.as_secs_f64() * 1e6 / measured_records,
             thousands_per_second: measured_records / took.as_secs_f64() / 1e3,
+        })
+    }
+
+    fn measure(&self, Row { contender, job, is_joined, disk }: Row<'_>) -> Result<Figures> {
+        let group = self.new_group(contender)?;
+        let changelog = contender.changelog(&group);
+
+        let task = if is_joined { format!("joined-{}", job.task()) } else { job.task() };
+        if is_joined {
+            self.cluster.create_topic(&format!("{group}-fed"), PARTITIONS, 1)?;
+        }
+
+        let running = self.start(contender, &task, &group, disk)?;
+        let Pace { cpu_micros, thousands_per_second } = self.run_to_end(&running, &group, is_joined)?;
+        let megabytes = running.peak_megabytes()?;
+        running.shut_down()?;
+
+        let file_megabytes = disk.map(Disk::megabytes);
+        self.run_task(&format!("verify-{}", job.task()), &changelog)?;
+
+        // Returns the seconds and the megabytes.
+        let restore = || -> Result<(f64, f64)> {
+            let restoring = self.start(contender, &task, &group, disk)?;
+            let figures = (restoring.line("restored")?.parse()?, restoring.peak_megabytes()?);
+
+            restoring.shut_down()?;
+            Ok(figures)
+        };
+        let delete_copy = || disk.map_or(Ok(()), |disk| std::fs::remove_dir_all(disk.folder));
+
+        let has_restart = disk.is_some() && contender == Contender::Troupe;
+        let restart_seconds = has_restart.then(restore).transpose()?.map(|(seconds, _)| seconds);
+        delete_copy()?;
+        let (restore_seconds, restore_megabytes) = restore()?;
+        delete_copy()?;
+
+        let figures = Figures {
+            cpu_micros,
+            thousands_per_second,
             megabytes,
-            restore_seconds: restoring.line("restored")?.parse()?,
-            restore_megabytes: restoring.peak_megabytes()?,
+            restore_seconds,
+            restore_megabytes,
             changelog_megabytes: bytes_of_topic(self.cluster.folder(), &changelog)? as f64 / 1e6,
+            file_megabytes,
+            restart_seconds,
         };
 
-        restoring.shut_down()?;
         self.cluster.delete_topic(&changelog)?;
         eprintln!("{} keys, {job:?}, {contender:?}: {figures:.2?}", self.keys);
         Ok(figures)
     }
 
-    /// Waits until the group has committed all records.
-    fn wait_for_commits(&self, group: &str) -> Result {
+    /// Waits until the group has committed so many records.
+    fn wait_for_commits(&self, group: &str, records: u64) -> Result {
         let began = Instant::now();
 
         while began.elapsed() < PATIENCE {
             let offsets = self.cluster.client().committed_offsets(group, &self.topic)?;
-            if offsets.values().sum::<i64>() == self.records as i64 {
+            if offsets.values().sum::<i64>() >= records as i64 {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(50));
         }
-        Err(format!("group {group} has not committed all records").into())
+        Err(format!("group {group} has not committed {records} records").into())
     }
 }
 
@@ -353,21 +432,22 @@ fn cell(runs: &[Figures], decimals: usize, figure: impl Fn(&Figures) -> f64) -> 
 
 /// One line of a table.
 #[derive(Clone, Copy)]
-struct Row {
+struct Row<'a> {
     contender: Contender,
     job: Job,
     /// A handler forwards the records to the actor's topic.
     is_joined: bool,
+    disk: Option<Disk<'a>>,
 }
 
-impl Row {
+impl Row<'_> {
     fn of(contender: Contender, job: Job) -> Self {
-        Self { contender, job, is_joined: false }
+        Self { contender, job, is_joined: false, disk: None }
     }
 }
 
 /// Runs the rows in turn, for several rounds. Returns the runs of each.
-fn rounds(input: &Input<'_>, rows: &[Row], count: u32) -> Result<Vec<Vec<Figures>>> {
+fn rounds(input: &Input<'_>, rows: &[Row<'_>], count: u32) -> Result<Vec<Vec<Figures>>> {
     let mut all = Vec::from_iter(rows.iter().map(|_| Vec::new()));
 
     for _ in 0..count {
@@ -470,13 +550,13 @@ fn print_bound(cluster: &Cluster, arguments: &Arguments) -> Result {
 
     let input = Input::fill(cluster, KEYS, KEYS)?;
     let group = input.new_group(Contender::Troupe)?;
-    let writer = input.start(Contender::Troupe, "count", &group)?;
+    let writer = input.start(Contender::Troupe, "count", &group, None)?;
     writer.line("warm")?;
-    input.wait_for_commits(&group)?;
+    input.wait_for_commits(&group, KEYS)?;
     writer.shut_down()?;
 
     let nothing = Input::fill(cluster, 1, 0)?;
-    let empty = nothing.start(Contender::Troupe, "restore", &nothing.new_group(Contender::Troupe)?)?;
+    let empty = nothing.start(Contender::Troupe, "restore", &nothing.new_group(Contender::Troupe)?, None)?;
     empty.line("settled")?;
     let empty_megabytes = empty.peak_megabytes()?;
     empty.shut_down()?;
@@ -486,7 +566,7 @@ fn print_bound(cluster: &Cluster, arguments: &Arguments) -> Result {
     );
     for _ in 0..arguments.rounds {
         let began = Instant::now();
-        let restoring = input.start(Contender::Troupe, "restore", &group)?;
+        let restoring = input.start(Contender::Troupe, "restore", &group, None)?;
         let stopped = restoring.line("settled")?;
 
         let seconds = began.elapsed().as_secs_f64();
@@ -558,6 +638,9 @@ fn main() -> Result {
         Table::Restores => print_restores(&cluster, &arguments),
         Table::Jobs => print_jobs(&cluster, &arguments),
         Table::Bound => print_bound(&cluster, &arguments),
+        Table::Disk => disk::print_comparison(&cluster, &arguments),
+        Table::Large => disk::print_large(&cluster),
+        Table::Kills => kills::print(&cluster, arguments.killed_keys),
         Table::Joins => print_joins(&cluster, &arguments),
         Table::Delay => print_delay(&cluster),
     })

@@ -361,11 +361,19 @@ catalog! {
 
     "state" {
         STATE_ENTRIES: Gauge "troupe_state_entries" [topic, partition]
-            "Values and timers in memory";
+            "Values and timers";
         STATE_BYTES: Gauge "troupe_state_bytes" [topic, partition]
-            "An estimate of their memory";
+            "An estimate of the memory that the state takes";
         STATE_MAX_BYTES: Gauge "troupe_state_max_bytes" [topic]
             "The limit for the sum of the member's partitions";
+        STATE_DISK_BYTES: Gauge "troupe_state_disk_bytes" [topic, partition]
+            "The size of the copy on disk; absent without a disk, like the next three";
+        STATE_DISK_BEHIND: Gauge "troupe_state_disk_behind" [topic, partition]
+            "1 while delivery waits, because the cache is full of writes that the copy lacks";
+        STATE_CACHE_HITS_TOTAL: Counter "troupe_state_cache_hits_total" [topic, partition]
+            "Reads and writes of a key for which the cache of entries has sufficed";
+        STATE_CACHE_MISSES_TOTAL: Counter "troupe_state_cache_misses_total" [topic, partition]
+            "Reads and writes of a key that have had to ask the copy";
         STATE_RESTORING: Gauge "troupe_state_restoring" [topic, partition]
             "1 while the partition has no state yet, because it restores that, waits for a former group or \
              is stopped";

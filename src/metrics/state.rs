@@ -21,6 +21,12 @@ pub(super) fn emit(status: &Status, to: &Emitter) {
         if state.max_bytes > 0 {
             to.gauge(catalog::STATE_MAX_BYTES, &labels[..1], state.max_bytes as f64);
         }
+        if let Some(disk) = &state.disk {
+            to.gauge(catalog::STATE_DISK_BYTES, &labels, disk.bytes as f64);
+            to.gauge(catalog::STATE_DISK_BEHIND, &labels, one_if(disk.is_behind));
+            to.counter(catalog::STATE_CACHE_HITS_TOTAL, &labels, disk.hits);
+            to.counter(catalog::STATE_CACHE_MISSES_TOTAL, &labels, disk.misses);
+        }
         if let Some(remaining) = state.remaining_offsets {
             to.gauge(catalog::STATE_RESTORE_REMAINING_OFFSETS, &labels, remaining as f64);
         }

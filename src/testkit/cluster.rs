@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use kafka_troupe_actors::chaos::{Vanish, kill_process};
+#[cfg(feature = "state-disk")]
+use kafka_troupe_actors::testkit::MemoryDisk;
 use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryProcess, MemoryZooKeeper, StoredRecord};
 use kafka_troupe_actors::{ConnectOptions, Transport};
 use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder, ProducerConfig, ServerAddress};
@@ -39,6 +41,8 @@ pub struct TestCluster {
 struct Servers {
     zookeeper: MemoryZooKeeper,
     brokers: MemoryBrokers,
+    #[cfg(feature = "state-disk")]
+    disk: MemoryDisk,
     /// The round-robin counter for records without a key or partition.
     turn: AtomicUsize,
     /// Counts builders, to name members that have no `consumer.id`.
@@ -80,6 +84,8 @@ impl TestCluster {
         let servers = Servers {
             zookeeper: MemoryZooKeeper::default(),
             brokers: MemoryBrokers::new(count),
+            #[cfg(feature = "state-disk")]
+            disk: MemoryDisk::default(),
             turn: AtomicUsize::new(0),
             members: AtomicU32::new(0),
         };
@@ -215,7 +221,11 @@ impl TestCluster {
         let connector = self.servers.zookeeper.connector(config.consumer_id.as_deref().unwrap_or_default());
         let brokers = self.brokers().for_process(&name_at_brokers(&config));
 
-        ConsumerSystem::builder(config).connector(Arc::new(connector)).in_memory(brokers).in_process(process)
+        let builder = ConsumerSystem::builder(config);
+        #[cfg(feature = "state-disk")]
+        let builder = builder.with_disk(self.disk().clone());
+
+        builder.connector(Arc::new(connector)).in_memory(brokers).in_process(process)
     }
 
     /// Makes a table read from this cluster instead of the servers in its configuration.
@@ -430,6 +440,13 @@ impl TestCluster {
     /// Returns the underlying brokers, for direct control of connections, logs and stored offsets.
     pub fn brokers(&self) -> &MemoryBrokers {
         &self.servers.brokers
+    }
+
+    /// Returns the disk that replaces the file system for `Changelog::on_disk`.
+    #[cfg(feature = "state-disk")]
+    #[doc(hidden)]
+    pub fn disk(&self) -> &MemoryDisk {
+        &self.servers.disk
     }
 
     /// The last value that was set for a property.

@@ -41,6 +41,9 @@ use crate::clients::broker_connection::ConnectOptions;
 pub use crate::data::decisions::{Committed, Decision, Judged, Reset, Verdict, observe_decisions};
 #[doc(hidden)]
 pub use crate::data::observed::{Delivery, observe, records_of_call};
+#[cfg(feature = "state-disk")]
+#[doc(hidden)]
+pub use crate::services::state::MemoryDisk;
 #[doc(hidden)]
 pub use crate::services::writer::HeldRecord;
 #[doc(hidden)]

@@ -1,5 +1,5 @@
 // Counts the records of each key with goka, at least once and in memory. Its arguments are
-// `count BOOTSTRAP TOPIC GROUP RECORDS`, and benches/state.rs describes what it prints.
+// `count BOOTSTRAP TOPIC GROUP RECORDS`, and benches/state/main.rs describes what it prints.
 package main
 
 import (

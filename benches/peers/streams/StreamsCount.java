@@ -1,6 +1,7 @@
 import java.io.IOException;
 import java.nio.file.Files;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
@@ -13,13 +14,20 @@ import org.apache.kafka.streams.processor.api.Processor;
 import org.apache.kafka.streams.processor.api.ProcessorContext;
 import org.apache.kafka.streams.processor.api.Record;
 import org.apache.kafka.streams.state.KeyValueStore;
+import org.apache.kafka.streams.state.RocksDBConfigSetter;
 import org.apache.kafka.streams.state.Stores;
 import org.apache.kafka.streams.state.WindowStore;
+import org.rocksdb.BlockBasedTableConfig;
+import org.rocksdb.Cache;
+import org.rocksdb.LRUCache;
+import org.rocksdb.Options;
+import org.rocksdb.RocksDB;
+import org.rocksdb.WriteBufferManager;
 
 /**
- * Runs a job with Kafka Streams, exactly once and in memory. Its arguments are {@code JOB BOOTSTRAP TOPIC GROUP RECORDS}, and
- * benches/state.rs describes what it prints. The job {@code count} counts the records of each key, and {@code lifetimes} keeps each
- * new key in a window store.
+ * Runs a job with Kafka Streams, exactly once. Its arguments are {@code JOB BOOTSTRAP TOPIC GROUP RECORDS [FOLDER CACHE_MIB]}, and
+ * benches/state/main.rs describes what it prints. The job {@code count} counts the records of each key, and {@code lifetimes} keeps
+ * each new key in a window store. With a folder the stores are in RocksDB, and otherwise in memory.
  */
 final class StreamsCount {
     private static final String STORE = "counts";
@@ -31,35 +39,52 @@ final class StreamsCount {
     public static void main(String[] arguments) throws IOException {
         long records = Long.parseLong(arguments[4]);
         long warmUp = records / 5;
+        boolean isOnDisk = arguments.length > 5;
 
         Topology topology = new Topology()
             .addSource("input", Serdes.ByteArray().deserializer(), Serdes.ByteArray().deserializer(), arguments[2]);
 
         if (arguments[0].equals("count")) {
-            var store = Stores.keyValueStoreBuilder(Stores.inMemoryKeyValueStore(STORE), Serdes.ByteArray(), Serdes.Long());
-            topology.addProcessor("job", () -> new Counter(warmUp), "input").addStateStore(store.withCachingEnabled(), "job");
+            var counts = isOnDisk ? Stores.persistentKeyValueStore(STORE) : Stores.inMemoryKeyValueStore(STORE);
+            var store = Stores.keyValueStoreBuilder(counts, Serdes.ByteArray(), Serdes.Long());
+
+            // On disk, no key returns while a record cache could hold it, so RocksDB gets all the memory.
+            topology.addProcessor("job", () -> new Counter(warmUp), "input")
+                .addStateStore(isOnDisk ? store : store.withCachingEnabled(), "job");
         } else {
             Duration lifetime = Duration.ofMillis(records / 2);
             Duration length = lifetime.dividedBy(Deduplicator.WINDOWS_PER_LIFETIME);
-            var windows = Stores.inMemoryWindowStore(STORE, lifetime.plus(length), length, false);
+            var windows = isOnDisk
+                ? Stores.persistentWindowStore(STORE, lifetime.plus(length), length, false)
+                : Stores.inMemoryWindowStore(STORE, lifetime.plus(length), length, false);
             var store = Stores.windowStoreBuilder(windows, Serdes.ByteArray(), Serdes.Long());
             topology.addProcessor("job", () -> new Deduplicator(warmUp, lifetime), "input").addStateStore(store, "job");
         }
 
-        KafkaStreams streams = new KafkaStreams(topology, properties(arguments[1], arguments[3]));
+        Properties properties = properties(arguments[1], arguments[3]);
+        if (isOnDisk) {
+            SharedMemory.allocate(Long.parseLong(arguments[6]) << 20);
+            properties.put("state.dir", arguments[5]);
+            properties.put("rocksdb.config.setter", SharedMemory.class);
+        } else {
+            properties.put("state.dir", Files.createTempDirectory("streams").toString());
+        }
+
+        KafkaStreams streams = new KafkaStreams(topology, properties);
         streams.setGlobalStateRestoreListener(new RestoreTimer());
         streams.start();
 
         System.in.readAllBytes();
         streams.close();
-        streams.cleanUp();
+        if (!isOnDisk) {
+            streams.cleanUp();
+        }
     }
 
-    private static Properties properties(String bootstrap, String group) throws IOException {
+    private static Properties properties(String bootstrap, String group) {
         Properties properties = new Properties();
         properties.put("bootstrap.servers", bootstrap);
         properties.put("application.id", group);
-        properties.put("state.dir", Files.createTempDirectory("streams").toString());
         properties.put("processing.guarantee", "exactly_once_v2");
         properties.put("commit.interval.ms", "100");
         properties.put("enable.transactional.statestores", "true");
@@ -72,6 +97,43 @@ final class StreamsCount {
         properties.put("session.timeout.ms", 6_000);
         properties.put("heartbeat.interval.ms", 1_000);
         return properties;
+    }
+
+    /**
+     * Bounds all stores together, as the guide to Kafka Streams' memory advises: their write buffers, filters and indexes count
+     * towards one block cache. The write buffers get half of it, in pieces that let all partitions fill theirs.
+     */
+    public static final class SharedMemory implements RocksDBConfigSetter {
+        private static Cache cache;
+        private static WriteBufferManager writeBuffers;
+        private static long writeBufferBytes;
+
+        public SharedMemory() {}
+
+        static void allocate(long bytes) {
+            RocksDB.loadLibrary();
+            cache = new LRUCache(bytes, -1, false, 0.25);
+            writeBuffers = new WriteBufferManager(bytes / 2, cache);
+            writeBufferBytes = bytes / 2 / PARTITIONS;
+        }
+
+        @Override
+        public void setConfig(String store, Options options, Map<String, Object> configs) {
+            // This configuration already has Bloom filters.
+            var tables = (BlockBasedTableConfig) options.tableFormatConfig();
+            tables.setBlockCache(cache);
+            tables.setCacheIndexAndFilterBlocks(true);
+            tables.setCacheIndexAndFilterBlocksWithHighPriority(true);
+            tables.setPinTopLevelIndexAndFilter(true);
+            tables.setPinL0FilterAndIndexBlocksInCache(true);
+
+            options.setTableFormatConfig(tables);
+            options.setWriteBufferManager(writeBuffers);
+            options.setWriteBufferSize(writeBufferBytes);
+        }
+
+        @Override
+        public void close(String store, Options options) {}
     }
 
     private static final class Counter implements Processor<byte[], byte[], Void, Void> {

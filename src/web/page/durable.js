@@ -19,6 +19,16 @@ const WAITS = {
 const LONG_WAIT = 15;
 
 /**
+ * With a disk, the limit is that of a cache, which may be full.
+ * @param {Map<string, any>} durable
+ * @returns {boolean}
+ */
+function isNearlyFull(durable) {
+  const limit = durable.get('max_bytes');
+  return limit > 0 && !durable.has('disk_bytes') && durable.get('member_bytes') > NEARLY_FULL * limit;
+}
+
+/**
  * What needs attention about a partition's durable state, although its member is healthy. Warnings with one key are the same.
  * @param {string} topic
  * @param {Map<string, any>} partition
@@ -34,8 +44,8 @@ export function durableWarnings(topic, partition) {
     warnings.push({ is: 'bad', key: `changelog ${topic}`, words: `The changelog of ${topic} was deleted or recreated, so a restart loses its state` });
   }
 
-  const share = durable.get('member_bytes') / durable.get('max_bytes');
-  if (durable.get('max_bytes') > 0 && share > NEARLY_FULL) {
+  if (isNearlyFull(durable)) {
+    const share = durable.get('member_bytes') / durable.get('max_bytes');
     const words = `The durable state of ${topic} takes ${Math.floor(100 * share)}% of a member's limit; raise Changelog::max_bytes, or add members`;
     warnings.push({ is: 'warn', key: `full ${topic}`, words });
   }
@@ -52,12 +62,21 @@ export function durableWarnings(topic, partition) {
  * @returns {string[][]}
  */
 export function durableFacts(durable) {
-  const rows = [['Durable state', `${counted(durable.get('entries'), 'entry', 'entries')}, ${bytes(durable.get('bytes'))}`]];
+  const hasDisk = durable.has('disk_bytes');
+  const size = hasDisk ? `${bytes(durable.get('disk_bytes'))} on disk` : bytes(durable.get('bytes'));
+  const rows = [['Durable state', `${counted(durable.get('entries'), 'entry', 'entries')}, ${size}`]];
+
+  if (hasDisk) {
+    const hits = durable.has('hit_percent') ? `, ${durable.get('hit_percent')}% hits` : '';
+    rows.push(['Cache', `${bytes(durable.get('bytes'))}${hits}`]);
+  }
+  if (durable.get('disk_behind')) rows.push(['Disk', 'delivery waits for a checkpoint', 'warn']);
 
   const limit = durable.get('max_bytes');
   if (limit > 0) {
     const used = durable.get('member_bytes');
-    rows.push(['State of owner', `${bytes(used)} of ${bytes(limit)}, ${Math.floor((100 * used) / limit)}%`, used > NEARLY_FULL * limit ? 'warn' : '']);
+    const share = `${bytes(used)} of ${bytes(limit)}, ${Math.floor((100 * used) / limit)}%`;
+    rows.push([hasDisk ? 'Caches of owner' : 'State of owner', share, isNearlyFull(durable) ? 'warn' : '']);
   }
 
   if (durable.has('remaining')) rows.push(['Restore', `${counted(durable.get('remaining'), 'offset')} left`]);

@@ -15,6 +15,15 @@ pub(in crate::web) struct Durable {
     /// The bytes of all the owner's partitions of this topic, and their limit.
     member_bytes: usize,
     max_bytes: usize,
+    /// The size of the copy on disk. With one, the limit is that of a cache, which may be full.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disk_bytes: Option<u64>,
+    /// The percentage of the lookups that have not needed the copy, since it was opened.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hit_percent: Option<u64>,
+    /// Delivery waits for a checkpoint.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    disk_behind: bool,
     /// The offsets that a restore has yet to read.
     #[serde(skip_serializing_if = "Option::is_none")]
     remaining: Option<u64>,
@@ -40,12 +49,16 @@ impl Durable {
     fn of(state: &StateStatus, member_bytes: usize) -> Self {
         // Each timer is due for a moment before it fires, so only one that is clearly overdue is shown.
         let timer = state.due_timer.as_ref().filter(|timer| timer.overdue.as_secs() >= 2);
+        let disk = state.disk.as_ref();
 
         Self {
             entries: state.entries,
             bytes: state.bytes,
             member_bytes,
             max_bytes: state.max_bytes,
+            disk_bytes: disk.map(|disk| disk.bytes),
+            hit_percent: disk.and_then(|disk| (100 * disk.hits).checked_div(disk.hits + disk.misses)),
+            disk_behind: disk.is_some_and(|disk| disk.is_behind),
             remaining: state.remaining_offsets,
             timer: timer.map(title_of),
             overdue: timer.map(|timer| timer.overdue.as_secs()),

@@ -178,6 +178,8 @@ fn a_changelog_that_has_lost_records_stops_the_partition_even_after_a_resume() {
             let (_, middle) = cluster.brokers().range(&changelog(0)).unwrap();
             prepare(cluster, &["add second"]).await;
             cluster.brokers().delete_before(&changelog(0), if loses_all { i64::MAX } else { middle });
+            // A copy would still have the lost records.
+            cluster.disk().erase();
 
             let (member, why) = stopped(cluster).await;
             assert_mentions(&why, &["has lost data", "--to-earliest --execute`, and name a new changelog"]);
@@ -217,7 +219,7 @@ fn another_topics_records_and_a_later_format_are_named() {
 
     for (record, cause) in cases {
         run_with_state(async |cluster| {
-            cluster.produce(CHANGELOG, record);
+            cluster.produce(CHANGELOG, record.clone());
 
             let (_member, why) = stopped(cluster).await;
             assert_mentions(&why, &[cause, "troupe changelog --bootstrap-server"]);

@@ -86,7 +86,8 @@ fn a_timer_that_keeps_failing_blocks_a_job_even_while_records_arrive() {
             produce_dated(cluster, &[(60, "add a")]);
 
             let job =
-                start(cluster, &[ON], Style::Sync.subscribe(topic(), changelog, &Switch::default())).await;
+                start(cluster, &[ON], Style::Sync.subscribe(topic(), changelog.clone(), &Switch::default()))
+                    .await;
             let steady_input = async {
                 loop {
                     produce_dated(cluster, &[(60, "add a")]);

@@ -17,7 +17,7 @@ fn with_sources(cluster: &TestCluster, partitions: usize) {
     cluster.clone().topic("left", partitions).topic("right", partitions);
 }
 
-fn run_with_sources(test: impl AsyncFnOnce(&TestCluster)) {
+fn run_with_sources(test: impl AsyncFn(&TestCluster)) {
     run_in(Group::Cooperative, async |cluster| {
         with_sources(cluster, 1);
         test(cluster).await;
@@ -472,7 +472,8 @@ fn a_job_with_a_stopped_source_finishes_what_was_forwarded_before_it_fails() {
 #[test]
 fn a_job_whose_join_is_full_ends() {
     for has_stopped_source in [false, true] {
-        run_with_sources(async |cluster| {
+        run_once(async |cluster| {
+            with_sources(cluster, 1);
             send(cluster, "left", 0, "fill a 10000");
             if has_stopped_source {
                 send(cluster, "right", 0, "bad");
@@ -640,7 +641,7 @@ fn a_compacted_fed_topic_stops_until_that_is_corrected() {
 
 #[test]
 fn each_member_gets_a_share_of_the_state_so_that_further_members_relieve_a_full_join() {
-    in_each(protocols(), async |cluster| {
+    crate::harness::in_each(protocols(), async |cluster| {
         with_sources(cluster, 6);
         let small = async |id| {
             let changelog = Changelog::topic(CHANGELOG).max_bytes(35_000);

@@ -25,6 +25,7 @@ impl Style {
     pub const ALL: [Self; 3] = [Self::Sync, Self::Async, Self::Atomic];
 
     pub fn subscribe(self, subscription: Subscription, changelog: Changelog, switch: &Switch) -> Subscribed {
+        let changelog = super::storage::in_this_run(changelog);
         let switch = Arc::clone(switch);
         let load = move |state| Keeper::new(state, &switch);
 
@@ -82,6 +83,8 @@ impl Keeper {
             ["cancel", key] => self.state.cancel("alarm", key)?,
             ["emit", text] => self.state.emit(Outgoing::to(OUT).value(text))?,
             ["shout", bytes] => self.state.emit(Outgoing::to(OUT).value(incompressible(bytes.parse()?)))?,
+            ["ignore", verb, key] => drop(self.obey(&format!("{verb} {key}"))),
+            ["unwrap", verb, key] => self.obey(&format!("{verb} {key}")).unwrap(),
             ["sleep", _] => {}
             ["flaky"] => anyhow::ensure!(self.switch.load(SeqCst), "the switch is off"),
             ["panic"] => panic!("as commanded"),

@@ -204,7 +204,7 @@ fn a_value_beyond_the_changelogs_limit_fails_in_put_and_blocks_no_transaction() 
 
 #[test]
 fn a_write_beyond_the_memory_limit_is_retried_whatever_the_policy_says_until_the_limit_is_raised() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         let limited = |bytes| {
             let changelog = on_wall_clock().max_bytes(bytes);
             Style::Sync.subscribe(
@@ -241,7 +241,7 @@ fn a_write_beyond_the_memory_limit_is_retried_whatever_the_policy_says_until_the
 
 #[test]
 fn a_record_whose_handler_panics_for_lack_of_room_is_not_given_up() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         let skipping = topic().on_failure(retry(0).then(Then::Skip));
         let subscribed =
             Style::Sync.subscribe(skipping, on_wall_clock().max_bytes(1_000), &Switch::default());

@@ -53,7 +53,7 @@ async fn peak_bytes(member: &ConsumerHandle, is_over: impl AsyncFn() -> bool) ->
 
 #[test]
 fn all_restores_together_hold_at_most_twice_the_limit() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         prepare_partitions(cluster, 12, 48).await;
 
         // No restore can end, so all are under way at once.
@@ -74,7 +74,7 @@ fn all_restores_together_hold_at_most_twice_the_limit() {
 
 #[test]
 fn a_restore_that_stands_still_keeps_the_others_from_its_memory_only_for_a_while() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         create_topics(cluster, 2);
         let earlier = keeper(cluster, "earlier").await;
         for partition in 0..2 {
@@ -96,7 +96,7 @@ fn a_restore_that_stands_still_keeps_the_others_from_its_memory_only_for_a_while
 
 #[test]
 fn many_more_partitions_than_turns_restore_although_most_wait_for_a_transaction() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         prepare_partitions(cluster, 40, 4).await;
         (0..36).for_each(|partition| open_transaction(cluster, partition));
 
@@ -114,7 +114,7 @@ fn many_more_partitions_than_turns_restore_although_most_wait_for_a_transaction(
 
 #[test]
 fn stopped_partitions_are_read_again_when_other_members_have_made_room() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         prepare_partitions(cluster, 6, 20).await;
 
         // The partitions that the first member will keep are restored last.
@@ -148,7 +148,7 @@ fn stopped_partitions_are_read_again_when_other_members_have_made_room() {
 
 #[test]
 fn a_stopped_partition_continues_when_another_has_shrunk() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         prepare_partitions(cluster, 2, 40).await;
 
         let member = limited(cluster, "a", LIMIT).await;
@@ -163,7 +163,7 @@ fn a_stopped_partition_continues_when_another_has_shrunk() {
 #[test]
 fn only_the_final_size_decides_whether_a_state_fits() {
     for (kept, fits) in [(0, true), (60, true), (70, false), (300, false)] {
-        run_with_state(async |cluster| {
+        run_once(async |cluster| {
             // the kept keys are spread over all passes
             let is_kept = |key: &usize| key * 7 % 600 < kept;
             prepare(cluster, &[&fill(0..600)]).await;
@@ -185,7 +185,7 @@ fn only_the_final_size_decides_whether_a_state_fits() {
 fn a_restore_that_is_interrupted_between_its_passes_leaves_no_partial_state() {
     let (log, _guard) = Log::begin();
 
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         prepare(cluster, &[&fill(0..600)]).await;
         prepare(cluster, &[&delete((0..600).filter(|key| key % 20 != 0))]).await;
         open_transaction(cluster, 0);
@@ -205,7 +205,7 @@ fn a_restore_that_is_interrupted_between_its_passes_leaves_no_partial_state() {
 
 #[test]
 fn a_partition_whose_handler_has_panicked_for_lack_of_room_continues_when_there_is_room() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         create_topics(cluster, 2);
         let member = limited(cluster, "a", LIMIT).await;
         commit(cluster, &[&fill(0..60)]).await;
@@ -251,7 +251,7 @@ fn a_state_near_its_limit_is_logged_once() {
     let (log, _guard) = Log::begin();
     let warnings = || log.warnings().concat().matches("near its limit").count();
 
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         let _member = limited(cluster, "a", LIMIT).await;
         commit(cluster, &[&fill(0..50)]).await;
         sleep(secs(40)).await;
@@ -267,7 +267,7 @@ fn a_state_near_its_limit_is_logged_once() {
 #[test]
 fn the_fetches_of_all_restores_fit_into_half_of_the_limit() {
     for (max_bytes, at_once) in [(8 << 20, 7), (256 << 20, 12)] {
-        run_with_state(async |cluster| {
+        run_once(async |cluster| {
             prepare_partitions(cluster, 12, 4).await;
             let fetches =
                 || Vec::from_iter((0..12).map(|number| cluster.brokers().fetches(&changelog(number))));

@@ -3,6 +3,7 @@
 mod changelogs;
 mod clocks;
 mod combinations;
+mod disk;
 mod jobs;
 mod joins;
 mod keeper;
@@ -13,6 +14,7 @@ mod refusals;
 mod renaming;
 mod restored_brokers;
 mod restores;
+mod storage;
 mod timers;
 
 use std::collections::BTreeMap;
@@ -24,6 +26,7 @@ use kafka_troupe_proto::kafka::records::NewRecord;
 
 use crate::harness::*;
 use keeper::{Counts, Keeper, Style, Switch};
+use storage::{in_each, run_in};
 
 const CHANGELOG: &str = "orders-state";
 const OUT: &str = "out";
@@ -36,8 +39,17 @@ fn create_topics(cluster: &TestCluster, partitions: usize) {
     cluster.clone().topic("orders", partitions).topic(OUT, 1).compacted_topic(CHANGELOG, partitions);
 }
 
-fn run_with_state(test: impl AsyncFnOnce(&TestCluster)) {
+/// Runs a test in memory, and then with a disk for each [`Keeper`].
+fn run_with_state(test: impl AsyncFn(&TestCluster)) {
     run_in(Group::Cooperative, async |cluster| {
+        create_topics(cluster, 1);
+        test(cluster).await;
+    });
+}
+
+/// For a test of the limit of memory, or one that chooses its disks itself.
+fn run_once(test: impl AsyncFnOnce(&TestCluster)) {
+    crate::harness::run_in(Group::Cooperative, async |cluster| {
         create_topics(cluster, 1);
         test(cluster).await;
     });

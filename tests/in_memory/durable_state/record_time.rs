@@ -100,7 +100,7 @@ fn an_existing_changelog_keeps_its_deadlines_and_a_record_after_an_expiry_is_no_
 
 #[test]
 fn expired_keys_make_room_for_a_backlog_as_health_advises() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         let fill = |second, prefix: &str| {
             let inputs = Vec::from_iter(
                 (0..600).map(|number| format!("keep {prefix}{number:03} until {}", second + 12)),
@@ -137,7 +137,7 @@ fn expired_keys_make_room_for_a_backlog_as_health_advises() {
 #[test]
 fn a_backlog_of_a_hundred_lifetimes_needs_the_memory_of_one_and_few_seals() {
     for command in ["keep", "wake"] {
-        run_with_state(async |cluster| {
+        run_once(async |cluster| {
             sleep(secs(2_100)).await;
             let records = (0..2_000).map(|second| {
                 let input = format!("{command} k{second:04} 20; delete rang-k{:04}", (second - 25).max(0));

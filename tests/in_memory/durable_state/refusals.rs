@@ -34,6 +34,7 @@ fn the_start_refuses_what_could_separate_the_state_from_its_offset() {
             (member(), topic(), Changelog::topic("orders"), "a topic of its own"),
             (member(), topic(), Changelog::topic("a b"), "changelog \"a b\""),
             (member(), topic(), usual().max_bytes(0), "set a positive limit"),
+            (member(), topic(), usual().on_disk(""), "name a folder"),
         ];
 
         for (builder, subscription, changelog, advice) in cases {

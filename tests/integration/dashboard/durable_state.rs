@@ -90,6 +90,54 @@ async fn the_page_shows_the_size_of_the_state_and_asks_before_records_count_twic
     browser.end(server).await;
 }
 
+#[actix::test]
+async fn the_page_and_the_metrics_show_the_copy_on_disk_and_a_restart_reads_only_the_tail() {
+    const INPUT: &str = "dashboard-disk";
+    const STATE: &str = "dashboard-disk-state";
+
+    let cluster = Cluster::shared(KafkaVersion::V4_1_1);
+    cluster.create_topic(INPUT, 1, 1).unwrap();
+    cluster.create_topic_with(STATE, 1, 1, &[("cleanup.policy", "compact")]).unwrap();
+
+    let folder = tempfile::tempdir().unwrap();
+    let start = async || {
+        cluster.produce(INPUT, vec![ProduceRecord::value("order"); 200]).unwrap();
+        let config =
+            ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap().as_str()).group_id(INPUT);
+        let builder = ConsumerSystem::builder(config.exactly_once(true).build().unwrap());
+
+        let load = async |state: State| Ok::<_, StateError>(Offsets(state.map("offsets", Json::new())?));
+        let changelog = Changelog::topic(STATE).on_disk(folder.path()).max_bytes(1_100);
+        builder.subscription(Subscription::topic(INPUT).handle_state(changelog, load)).start().await.unwrap()
+    };
+    let copies = || {
+        let entries = std::fs::read_dir(folder.path().join(STATE)).unwrap();
+        Vec::from_iter(entries.map(|entry| entry.unwrap().path()))
+    };
+
+    start().await.run_to_end().await.unwrap();
+    let first_copy = copies();
+
+    let member = start().await;
+    let server = Server::start(Dashboard::new([member.clone()]), None);
+    let browser = Browser::visit(&server).await;
+    browser.until_text("#tiles", &["healthy"]).await;
+
+    click(&browser, ".cell").await;
+    browser.until_text("#detail", &["400 entries", "on disk", "% hits", "Caches of owner"]).await;
+    browser.until_text("#attention", &["No problems"]).await;
+    assert_eq!(copies(), first_copy);
+
+    let text = kafka_troupe::metrics::scrape([&member]).await;
+    for series in ["disk_bytes", "cache_misses_total"] {
+        let line = text.lines().find(|line| line.starts_with(&format!("troupe_state_{series}{{"))).unwrap();
+        assert!(!line.ends_with(" 0"), "{line}");
+    }
+
+    assert!(member.shutdown().await.is_complete());
+    browser.end(server).await;
+}
+
 /// Sets a timer that is due at once for each record.
 struct Alarms(State);
 

@@ -322,6 +322,15 @@ tests:
         values: 0x21 300x39
       - series: 'troupe_state_restoring{group="g",consumer_id="a",topic="t",partition="2"}'
         values: 0x21 1x39
+      # With a disk, the limit is that of a cache.
+      - series: 'troupe_state_max_bytes{group="g",consumer_id="a",topic="cached"}'
+        values: 1000x60
+      - series: 'troupe_state_bytes{group="g",consumer_id="a",topic="cached",partition="0"}'
+        values: 900x60
+      - series: 'troupe_state_restoring{group="g",consumer_id="a",topic="cached",partition="0"}'
+        values: 0x60
+      - series: 'troupe_state_disk_bytes{group="g",consumer_id="a",topic="cached",partition="0"}'
+        values: 5000x60
       - series: 'troupe_state_timer_overdue_seconds{group="g",consumer_id="a",topic="t",partition="0",waits_for="input"}'
         values: 1x40 1+60x20
       - series: 'troupe_state_changelog_lost{group="g",consumer_id="a",topic="t",partition="0"}'

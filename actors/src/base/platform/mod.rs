@@ -1,4 +1,4 @@
-//! Everything that differs between operating systems: clocks, signals, the terminal, and the names of the
+//! Everything that differs between operating systems: clocks, signals, the terminal, permissions, and the names of the
 //! host and of threads.
 //!
 //! Each system has one file with the same functions. A port must find a monotonic clock that also advances
@@ -80,4 +80,15 @@ impl Signals {
 #[inline]
 fn whole_millis(nanos: u64) -> u64 {
     nanos - nanos % 1_000_000
+}
+
+/// Creates a folder and its missing parents for the process's user alone. On Windows, they inherit the ACL of
+/// their parent.
+#[cfg(feature = "state-disk")]
+pub(crate) fn create_private_folder(path: &std::path::Path) -> io::Result<()> {
+    let mut builder = std::fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+
+    builder.recursive(true).create(path)
 }

@@ -46,6 +46,8 @@ use history::History;
 pub(crate) use history::{Recalled, Resume};
 pub(crate) use holding::{Hold, Holds};
 #[cfg(feature = "state")]
+pub(crate) use partition::state::DiskReport;
+#[cfg(feature = "state")]
 pub(crate) use partition::state::{AwaitedSource, CommittedTimers, FailingTimer, NextTimer};
 pub(crate) use partition::state::{LONGEST_STANDSTILL, StateReport, describe_lost_changelog};
 pub(crate) use partition::{

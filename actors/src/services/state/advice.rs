@@ -1,8 +1,11 @@
 //! Why a partition does not get its state, and what an operator can do.
 
+use std::path::PathBuf;
+
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::escaping::shell_word;
 use kafka_troupe_proto::state::Finding;
+use kafka_troupe_proto::state::disk::DiskError;
 
 /// What stops a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,12 +30,14 @@ pub(super) enum Problem {
     TooLarge {
         bytes: usize,
     },
+    /// The copy on disk has failed, and a new one has not helped or would not.
+    Disk(DiskError),
     Judged(Finding),
 }
 
 impl Problem {
-    /// Whether the problem lies in a topic's settings, which are cheap to check again.
-    pub(super) fn is_of_topic(&self) -> bool {
+    /// Whether the problem lies in a topic's settings or in the disk, whose repair only another attempt shows.
+    pub(super) fn is_rechecked(&self) -> bool {
         !matches!(self, Self::Unreadable(_) | Self::TooLarge { .. } | Self::Judged(_))
     }
 }
@@ -44,6 +49,8 @@ pub(super) struct Place<'a> {
     pub(super) group: &'a str,
     pub(super) changelog: &'a str,
     pub(super) max_bytes: usize,
+    /// The folder of the copies on disk; empty without a disk.
+    pub(super) folder: PathBuf,
     /// The `host:port` of a broker.
     pub(super) server: &'a str,
     /// The broker from which the changelog was read.
@@ -52,7 +59,7 @@ pub(super) struct Place<'a> {
 
 impl Place<'_> {
     pub(super) fn explain(&self, problem: &Problem) -> String {
-        let Self { changelog, input_partitions, max_bytes, .. } = self;
+        let Self { changelog, input_partitions, max_bytes, folder, .. } = self;
         let server = shell_word(self.server);
         let topic = format!("--bootstrap-server {server} --topic {changelog}");
         let input = &self.input.topic;
@@ -97,6 +104,16 @@ impl Place<'_> {
                 "the member's durable state would exceed its limit of {max_bytes} bytes, because this \
                  partition needs at least {bytes}; raise Changelog::max_bytes, or add members; the partition \
                  continues when it fits"
+            ),
+            Problem::Disk(DiskError::Unwritable(why)) => format!(
+                "folder {folder:?} cannot be written: {why}; give this process room and the permission to \
+                 write there, or pass another path to Changelog::on_disk; the changelog has the whole state, \
+                 and the partition continues by itself"
+            ),
+            Problem::Disk(DiskError::Damaged(why)) => format!(
+                "a second copy in folder {folder:?} has failed: {why}; check the disk, and that nothing else \
+                 changes that folder, or pass another path to Changelog::on_disk; the changelog has the whole \
+                 state, and the partition continues by itself"
             ),
             Problem::Judged(finding) => self.explain_finding(finding),
         }

@@ -1,5 +1,6 @@
 //! The settings of a subscription's durable state.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ pub struct Changelog {
     pub(crate) topic: Arc<str>,
     pub(crate) max_bytes: usize,
     pub(crate) clock: Clock,
+    /// The argument of `on_disk`.
+    pub(crate) disk_path: Option<PathBuf>,
 }
 
 /// What the time of a call is.
@@ -43,7 +46,12 @@ pub(crate) enum Clock {
 impl Changelog {
     /// Stores the state in this topic.
     pub fn topic(name: impl Into<String>) -> Self {
-        Self { topic: name.into().into(), max_bytes: DEFAULT_MAX_BYTES, clock: Clock::Unchosen }
+        Self {
+            topic: name.into().into(),
+            max_bytes: DEFAULT_MAX_BYTES,
+            clock: Clock::Unchosen,
+            disk_path: None,
+        }
     }
 
     /// Limits the memory for the state of all partitions that this member owns (default 256 MiB). An entry
@@ -57,8 +65,33 @@ impl Changelog {
     /// the others discard their work and wait. A state that was once larger than that is read in several
     /// passes. At most 20 restores fetch at once, 2 MiB each. All these sizes are estimates, so allow three
     /// times the limit.
+    ///
+    /// With `on_disk`, this is the size of the caches instead. The state may be larger, also during a restore.
     pub fn max_bytes(mut self, bytes: usize) -> Self {
         self.max_bytes = bytes;
+        self
+    }
+
+    /// Keeps the state on a local disk, so that it can exceed memory, and a restart reads only the tail of the
+    /// changelog. Needs the feature `state-disk`.
+    ///
+    /// The disk holds a disposable copy, and deleting that costs only time. Actors and the changelog are the
+    /// same as without a disk, so members with and without one can share a group.
+    ///
+    /// - Each partition gets a folder in `path/CHANGELOG`, which only the process's user can read. Its files
+    ///   are not encrypted. Members and subscriptions may share a path.
+    /// - Three quarters of [`max_bytes`](Self::max_bytes) cache entries, and the rest caches blocks of the
+    ///   files. A read that misses both blocks its stream until the disk answers.
+    /// - A *checkpoint* writes the committed changes: when they fill half of the partition's cache, every
+    ///   30 s, and when the partition is revoked. If checkpoints fall behind, delivery waits.
+    /// - Uncommitted writes stay in memory. So one call may change at most `max_bytes`, or 8 MiB if that is
+    ///   more, and delivery waits for the commit of a transaction that has filled the cache.
+    /// - The copy of a partition that has moved is deleted after ten minutes.
+    ///
+    /// In the testkit, the disk is in memory. It belongs to the `TestCluster`, and survives a kill.
+    #[cfg(feature = "state-disk")]
+    pub fn on_disk(mut self, path: impl Into<PathBuf>) -> Self {
+        self.disk_path = Some(path.into());
         self
     }
 
@@ -104,6 +137,16 @@ impl Changelog {
     pub fn wall_clock(mut self) -> Self {
         self.clock = Clock::Wall;
         self
+    }
+
+    /// The folder of this changelog's copies, if it has a disk.
+    pub(crate) fn folder(&self) -> Option<PathBuf> {
+        Some(self.disk_path.as_ref()?.join(&*self.topic))
+    }
+
+    /// The part of `max_bytes` that caches blocks of the disk.
+    pub(crate) fn block_cache_bytes(&self) -> usize {
+        if self.disk_path.is_some() { self.max_bytes / 4 } else { 0 }
     }
 
     /// The grace of record time in milliseconds. `None` without record time.

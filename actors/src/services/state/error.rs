@@ -1,5 +1,7 @@
 //! The error of an operation on durable state.
 
+use std::path::PathBuf;
+
 use kafka_troupe_proto::state::format::{Key, Kind};
 
 use crate::services::writer::OutputError;
@@ -28,7 +30,8 @@ pub enum StateError {
     /// The write would exceed [`Changelog::max_bytes`](super::Changelog::max_bytes). Its record is retried,
     /// whatever the failure policy says, until you raise the limit or add members. Without record time, the
     /// partition's timers and expiries wait for that record, and so make no room. If the handler panics
-    /// instead of returning this error, the partition stops.
+    /// instead of returning this error, the partition stops. With a disk, only the writes of one call can
+    /// exceed the limit.
     #[error(
         "the member's durable state has reached its limit of {max_bytes} bytes; raise Changelog::max_bytes, \
          or add members"
@@ -83,6 +86,16 @@ pub enum StateError {
          count time by the records' timestamps, or .wall_clock() to count it from each call"
     )]
     NoClock,
+    /// With `Changelog::on_disk`: the copy on disk cannot be used. Whatever the call returns, it does not
+    /// count. The state is restored, and a new actor gets the record or the timer again.
+    #[error("the copy of the state in {folder:?} has failed: {why}; try again when the state is restored")]
+    #[non_exhaustive]
+    Disk {
+        /// The folder of the changelog's copies.
+        folder: PathBuf,
+        /// The error of the disk.
+        why: String,
+    },
     /// The emitted record is invalid or too large.
     #[error(transparent)]
     Output(#[from] OutputError),

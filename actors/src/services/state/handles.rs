@@ -62,7 +62,10 @@ fn has_expired(entry: &Entry, now: Option<i64>) -> bool {
 /// The durable state of one partition: its [maps](Self::map), its timers and its output. Keep it in the
 /// actor; clones are cheap.
 ///
-/// No method waits. Only the call of a record or a [`Timer`] may change anything, and its changes count only
+/// No method is async. With `Changelog::on_disk`, one that misses the cache blocks its stream until the disk
+/// answers, and each can fail with [`StateError::Disk`].
+///
+/// Only the call of a record or a [`Timer`] may change anything, and its changes count only
 /// if it succeeds. The factory and the actor's other messages may read, and see the writes of all calls that
 /// have succeeded.
 #[derive(Clone)]
@@ -199,7 +202,7 @@ impl<K: Key, V: 'static> Map<K, V> {
         K: Borrow<Q>,
     {
         let key = self.key(key);
-        let layers = self.session.layers()?;
+        let layers = self.session.layers_with(&key)?;
 
         let stored = layers.get(&key, self.session.view());
         let visible = stored.filter(|entry| !has_expired(entry, self.session.record_time()));
@@ -314,6 +317,14 @@ impl<K: Key, V: 'static> Map<K, V> {
     }
 
     #[inline]
+    fn decode_with_key(&self, encoded: &[u8], entry: &Entry) -> Result<(K, V), StateError> {
+        let Some(key) = format::Key::parse(encoded).and_then(|parts| Decode::decode(parts.key)) else {
+            return Err(self.session.stop_for(other_key_type::<K>(encoded)));
+        };
+        Ok((key, self.decode(encoded, entry)?))
+    }
+
+    #[inline]
     fn decode(&self, key: &[u8], entry: &Entry) -> Result<V, StateError> {
         self.codec.decode(&entry.value).map_err(|error| {
             self.session.stop_for(StateError::Undecodable { entry: describe(key), why: with_causes(&*error) })
@@ -354,17 +365,22 @@ impl<K: Key, V: 'static> Iterator for Scan<K, V> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let session = &self.map.session;
-        let layers = match session.layers() {
-            Ok(layers) => layers,
-            // The error is reported once, so that a loop that ignores it still ends.
-            Err(_) if self.prefix.is_empty() => return None,
-            Err(error) => {
-                self.prefix = ShortBytes::default();
-                return Some(Err(error));
-            }
-        };
 
-        let (encoded, entry) = loop {
+        // The error is reported once, so that a loop that ignores it still ends.
+        if self.prefix.is_empty() {
+            return None;
+        }
+
+        loop {
+            let layers = match session.layers_with_first((self.from.as_ref(), self.to.as_ref()), &self.prefix)
+            {
+                Ok(layers) => layers,
+                Err(error) => {
+                    self.prefix = ShortBytes::default();
+                    return Some(Err(error));
+                }
+            };
+
             let (encoded, entry) = layers.first(self.from.as_ref(), session.view())?;
             let is_within =
                 encoded.starts_with(&self.prefix) && (Bound::Unbounded, self.to.as_ref()).contains(encoded);
@@ -374,14 +390,9 @@ impl<K: Key, V: 'static> Iterator for Scan<K, V> {
 
             self.from = Bound::Excluded(encoded.clone());
             if !has_expired(entry, session.record_time()) {
-                break (encoded, entry);
+                return Some(self.map.decode_with_key(encoded, entry));
             }
-        };
-
-        let Some(key) = format::Key::parse(encoded).and_then(|parts| Decode::decode(parts.key)) else {
-            return Some(Err(session.stop_for(other_key_type::<K>(encoded))));
-        };
-        Some(self.map.decode(encoded, entry).map(|value| (key, value)))
+        }
     }
 }
 

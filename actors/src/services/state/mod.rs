@@ -1,14 +1,15 @@
 //! Maps and timers that survive crashes and follow their partition.
 //!
 //! [`Subscription::handle_state`](crate::Subscription::handle_state) gives the actor of each partition a
-//! [`State`]. It is held in memory, and stored in a [`Changelog`].
+//! [`State`]. It is held in memory or on a local disk, and stored in a [`Changelog`].
 
 // From the bottom, each module using only those before it:
 //
 // - `keys`, `codec`, `error`, `timer` and `changelog` are plain public types, and `record_time` judges
 //   timestamps.
+// - `disk` has the copies of states that need not fit into memory.
 // - `stores` keeps a subscription's states within its limit, also between claims, and `restore_limits` bounds
-//   their restores.
+//   their restores. `caching` loads a store's entries from its copy.
 // - `checking` reads the changelog's settings, `last_mark` who has written it, and `former_groups` who else
 //   may write to it.
 // - `setup` is what the streams of a subscription share, and `reporting` tells the status what a store holds.
@@ -19,9 +20,11 @@
 // - `restoring` leads a claim to its session.
 
 mod advice;
+mod caching;
 mod changelog;
 mod checking;
 mod codec;
+mod disk;
 mod error;
 mod former_groups;
 mod handles;
@@ -40,6 +43,10 @@ mod timer;
 
 pub use changelog::Changelog;
 pub use codec::Codec;
+#[cfg(all(feature = "state-disk", feature = "testkit"))]
+pub use disk::MemoryDisk;
+#[cfg(feature = "state-disk")]
+pub(crate) use disk::{Disk, Files};
 pub use error::StateError;
 pub use handles::{Map, Scan, State};
 pub use keys::{Key, KeyBytes};

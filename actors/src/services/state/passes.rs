@@ -3,13 +3,21 @@
 //!
 //! Suppose that the changelog puts the keys `a` to `z` and then deletes most of them, and that only half fit.
 //! The first pass forgets `n` to `z` when it runs out of room, and ends with the few of `a` to `m` that
-//! remain. The second pass reads the same offsets again, and applies only the keys from `n` on.
+//! remain. The second pass reads the same offsets again, and applies only the keys from `n` on. A store with a
+//! copy on disk needs only one pass.
 
 use kafka_troupe_proto::state::ShortBytes;
+use kafka_troupe_proto::state::disk::DiskError;
 use kafka_troupe_proto::state::format::{Change, EXPIRES, FormatError};
 
-use super::stores::Store;
+use super::stores::{LentStore, Store};
 use crate::data::record::Record;
+
+/// Why a record was not applied.
+pub(super) enum Unapplied {
+    Refused(FormatError),
+    Disk(DiskError),
+}
 
 /// One read of the changelog's offsets. The default covers all keys.
 #[derive(Default)]
@@ -31,12 +39,15 @@ impl Pass {
 
     /// Applies a record, and moves the store's position past it.
     #[inline]
-    pub(super) fn apply(&self, record: &Record, store: &mut Store) -> Result<(), FormatError> {
-        match Change::parse(record.key(), record.value(), record.header(EXPIRES))? {
+    pub(super) fn apply(&self, record: &Record, store: &mut LentStore) -> Result<(), Unapplied> {
+        let change = Change::parse(record.key(), record.value(), record.header(EXPIRES));
+
+        match change.map_err(Unapplied::Refused)? {
             Change::Mark(mark) => store.mark = Some(mark),
             Change::Write { entry, .. } => {
                 let key = ShortBytes::from(record.key().unwrap_or_default());
                 if !store.is_partial || self.covers(&key) {
+                    store.prepare_write(&key, entry.as_ref()).map_err(Unapplied::Disk)?;
                     store.layers.restore(&key, entry);
                 }
             }

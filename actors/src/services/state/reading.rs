@@ -1,17 +1,21 @@
 //! Reads the committed records of one partition of a changelog into a store, within the limits that all
 //! restores share.
 
+use std::future::poll_fn;
 use std::mem::take;
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::state::disk::DiskError;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::advice::Problem;
-use super::passes::Pass;
+use super::disk::{DiskCopy, Occasion};
+use super::passes::{Pass, Unapplied};
+use super::reporting::report_size;
 use super::restore_limits::{Length, PlaceInLine, Verdict};
 use super::setup::{Member, StateSetup};
 use super::stores::LentStore;
@@ -36,8 +40,13 @@ const FETCH_WAIT: Duration = Duration::from_millis(100);
 pub(super) enum Interruption {
     /// The store may not match the changelog any more, for this reason.
     Outdated(String),
+    /// The store's copy has failed.
+    Disk(DiskError),
     Problem(Problem),
 }
+
+/// What a restore reports while it waits for its disk.
+pub(super) const WAIT_FOR_DISK: &str = "it waits for its disk";
 
 /// Why a read has ended before the end of the changelog.
 pub(super) enum ReadError {
@@ -148,6 +157,7 @@ impl<'a> Reading<'a> {
 
     async fn read_pass(&mut self) -> Result<(), ReadError> {
         loop {
+            self.wait_for_disk().await?;
             self.check_memory().await?;
             self.report();
             self.wait_for_turn().await;
@@ -164,13 +174,11 @@ impl<'a> Reading<'a> {
                     return Ok(());
                 }
 
-                self.pass.apply(&record, self.store).map_err(|error| {
-                    let why = format!("the record at offset {} is refused, because {error}", record.offset());
-                    Interruption::Problem(Problem::Unreadable(why))
-                })?;
+                self.pass.apply(&record, self.store).map_err(|why| unapplied(why, record.offset()))?;
 
                 // A restore that has given up its turn asks for one again when records arrive.
-                if self.turn.is_none() || self.store.layers.size().bytes > bytes_at_next_step {
+                let has_grown = self.store.layers.size().bytes > bytes_at_next_step;
+                if self.turn.is_none() || has_grown || self.store.is_ahead_of_disk() {
                     break;
                 }
             }
@@ -218,8 +226,7 @@ impl<'a> Reading<'a> {
         };
 
         let mut report = self.claim.state_report();
-        report.entries = self.store.layers.size().entries;
-        report.bytes = self.store.layers.size().bytes;
+        report_size(&mut report, self.store);
         report.set_restore_obstacle(obstacle, self.reader.is_denied());
 
         if let Some(restore) = &mut report.restore {
@@ -248,6 +255,7 @@ impl<'a> Reading<'a> {
 impl Reading<'_> {
     /// Lets the others go first, because no record arrives.
     async fn stand_still(&mut self) -> Result<(), ReadError> {
+        self.store.tend_copy(Occasion::Routine);
         self.report();
         self.turn = None;
 
@@ -285,6 +293,19 @@ impl Reading<'_> {
             let permit = timeout(PATIENCE, &mut acquiring).await.ok().and_then(Result::ok);
             self.turn = permit.map(|permit| Turn { length, _permit: permit });
         }
+    }
+
+    /// Begins the checkpoints that are due, and waits while they hold too much memory.
+    async fn wait_for_disk(&mut self) -> Result<(), Interruption> {
+        let written = poll_fn(|task| {
+            let polled = self.store.poll_copy(task, DiskCopy::is_behind);
+            if polled.is_pending() {
+                let is_denied = false;
+                self.claim.state_report().set_restore_obstacle(Some(WAIT_FOR_DISK.to_owned()), is_denied);
+            }
+            polled
+        });
+        written.await.map_err(Interruption::Disk)
     }
 
     fn verdict(&self) -> Verdict {
@@ -337,6 +358,17 @@ impl Reading<'_> {
             restore.moved_at = Instant::now();
             restore.obstacle = Some(why.to_owned());
             restore.is_denied = false;
+        }
+    }
+}
+
+#[cold]
+fn unapplied(why: Unapplied, offset: i64) -> Interruption {
+    match why {
+        Unapplied::Disk(error) => Interruption::Disk(error),
+        Unapplied::Refused(error) => {
+            let why = format!("the record at offset {offset} is refused, because {error}");
+            Interruption::Problem(Problem::Unreadable(why))
         }
     }
 }

@@ -5,7 +5,7 @@ use kafka_troupe_proto::state::format::Key;
 use super::Changelog;
 use super::stores::Store;
 use super::timer::is_value;
-use crate::data::registry::{CommittedTimers, NextTimer, OwnedPartition};
+use crate::data::registry::{CommittedTimers, NextTimer, OwnedPartition, StateReport};
 
 /// Updates the claim's report. `committed_seal` is the claim's last seal that the store's base has.
 pub(super) fn report_store(
@@ -21,12 +21,20 @@ pub(super) fn report_store(
         is_expiry: is_value(key),
         fires_at: fires_at(due),
     });
-    let size = store.layers.size();
 
     let mut report = claim.state_report();
-    report.entries = size.entries;
-    report.bytes = size.bytes;
+    report_size(&mut report, store);
     report.next_timer = next_timer;
     report.committed =
         Some(CommittedTimers { seal: committed_seal, first_fires_at: store.committed_due.map(fires_at) });
+}
+
+pub(super) fn report_size(report: &mut StateReport, store: &Store) {
+    report.entries = store.entries();
+    report.bytes = store.bytes();
+
+    // Between two copies, the partition still has a disk.
+    if let Some(disk) = &mut report.disk {
+        *disk = store.copy.as_ref().map(|copy| copy.report()).unwrap_or_default();
+    }
 }

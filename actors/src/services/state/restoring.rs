@@ -9,36 +9,43 @@
 //!        ├──────────── wait until that has released the partition   │
 //!        └──────────── resumed, or repaired ◀────────────────── stopped
 //! ```
+//!
+//! A copy on disk is opened first. From then on it is like a store that was parked, and passes the same checks.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::ArbiterHandle;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::state::disk::DiskError;
 use kafka_troupe_proto::state::{Claimant, Continuation, Finding, Mark, judge};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::advice::{Place, Problem};
 use super::checking::{TopicFacts, Unanswered};
+use super::disk::{DiskCopy, Occasion, Reuse};
 use super::former_groups::{Ownership, committed_offset};
-use super::reading::{Interruption, ReadError, Reading};
+use super::reading::{Interruption, ReadError, Reading, WAIT_FOR_DISK};
 use super::reporting::report_store;
 use super::restore_limits::PlaceInLine;
 use super::session::{Session, mark_of};
 use super::setup::{Member, StateSetup};
-use super::stores::{LentStore, Owner};
+use super::stores::{Currency, LentStore, Owner};
+use crate::base::clock;
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::tasks;
-use crate::data::lease::BootInstant;
-use crate::data::registry::{HaltReason, OwnedPartition, TopicRegistry};
+use crate::data::registry::{DiskReport, HaltReason, OwnedPartition, TopicRegistry};
 use crate::services::admin::tombstones::longest_lag;
 
 /// The pause before a second attempt. A broker with stale metadata, or an offset that is being committed, can
 /// mislead the first.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How often a stopped partition checks whether its changelog's settings were repaired.
+/// How often a stopped partition checks whether its changelog's settings or its disk were repaired.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// If two copies of a partition fail within this time, the disk is taken to be at fault.
+const SECOND_FAILURE_WITHIN: Duration = Duration::from_secs(600);
 /// How often a restore looks for a resume, or for the end of a commit.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -91,10 +98,22 @@ impl Restore {
     async fn run_here(&self, member: &Member) -> Restored {
         let Self { setup, claim, registry, log, halts_changed } = self;
         claim.state_report().max_bytes = setup.changelog.max_bytes;
+        if setup.copies.get().is_some() {
+            claim.state_report().disk.get_or_insert_with(DiskReport::default);
+        }
         let store = setup.stores.borrow(claim.topic_partition.partition).await;
 
-        let mut restoring =
-            Restoring { setup, member, claim, registry, log, store, accepted: Vec::new(), leader: None };
+        let mut restoring = Restoring {
+            setup,
+            member,
+            claim,
+            registry,
+            log,
+            store,
+            accepted: Vec::new(),
+            leader: None,
+            is_disk_unwritable: false,
+        };
         let continuation = restoring.run(halts_changed).await;
         Restored { store: restoring.store, continuation }
     }
@@ -111,6 +130,8 @@ struct Restoring<'a> {
     accepted: Vec<Finding>,
     /// The broker that led the changelog's partition at the last attempt.
     leader: Option<i32>,
+    /// An attempt has failed to write to the disk.
+    is_disk_unwritable: bool,
 }
 
 impl Restoring<'_> {
@@ -129,6 +150,10 @@ impl Restoring<'_> {
                 Err(Interruption::Outdated(why)) => {
                     self.discard(&why);
                     sleep(RETRY_DELAY).await;
+                    continue;
+                }
+                Err(Interruption::Disk(error)) => {
+                    self.close_failed_copy(error, halts_changed).await;
                     continue;
                 }
             };
@@ -158,6 +183,7 @@ impl Restoring<'_> {
         owner.claim.as_ptr() == Arc::as_ptr(self.claim)
             && owner.input_partitions >= self.input_partitions()
             && !self.claim.is_restoring()
+            && self.store.disk_failure().is_none()
     }
 
     /// Drops all that the changelog may lack, once it has what an earlier actor of this claim has sealed.
@@ -184,15 +210,15 @@ impl Restoring<'_> {
     async fn attempt(&mut self, halts_changed: &dyn Fn()) -> Result<Continuation, Interruption> {
         let facts = self.topic_facts().await;
         let input_partitions = self.input_partitions();
+        self.open_copy().await?;
         self.check_copy(&facts)?;
         check_topic(&facts, input_partitions).map_err(Interruption::Problem)?;
         self.leader = facts.leader_of(&self.changelog());
 
-        // The problem may have passed, or this claim has inherited the stop of its predecessor.
-        if self.claim.is_stopped_for_state() {
-            self.claim.gate.lift(&[HaltReason::Failed]);
-            self.claim.begin_restore(self.store.was_complete);
-            halts_changed();
+        // The problem may have passed, or this claim has inherited the stop of its predecessor. Whether a disk
+        // has room again shows only at the end.
+        if !self.is_disk_unwritable {
+            self.lift_stop(halts_changed);
         }
 
         let mut was_empty = self.catch_up(&facts).await?;
@@ -215,9 +241,8 @@ impl Restoring<'_> {
             Ok(continuation) => continuation,
             // Only a read of the whole changelog shows whether the copy or the changelog is at fault.
             Err(Finding::MissingEntries { .. }) if !was_empty => {
-                return Err(Interruption::Outdated(
-                    "the copy in memory differs from the changelog".to_owned(),
-                ));
+                let why = "the member's copy differs from the changelog";
+                return Err(Interruption::Outdated(why.to_owned()));
             }
             Err(finding) => return Err(Interruption::Problem(Problem::Judged(finding))),
         };
@@ -234,6 +259,9 @@ impl Restoring<'_> {
             return Err(Interruption::Problem(Problem::TooLarge { bytes: self.store.layers.size().bytes }));
         }
 
+        self.checkpoint().await?;
+        self.lift_stop(halts_changed);
+
         self.store.owner = Some(Owner { claim: Arc::downgrade(self.claim), input_partitions });
         self.store.committed_due = self.store.layers.first_due().map(|(due, _)| due);
         self.report();
@@ -242,7 +270,15 @@ impl Restoring<'_> {
         Ok(continuation)
     }
 
-    /// Reports if the changelog of the copy in memory is gone. Under traffic, that aborts a transaction
+    fn lift_stop(&self, halts_changed: &dyn Fn()) {
+        if self.claim.is_stopped_for_state() {
+            self.claim.gate.lift(&[HaltReason::Failed]);
+            self.claim.begin_restore(self.store.was_complete);
+            halts_changed();
+        }
+    }
+
+    /// Reports if the changelog of the member's copy is gone. Under traffic, that aborts a transaction
     /// before an actor sees it.
     fn check_copy(&self, facts: &TopicFacts) -> Result<(), Interruption> {
         let is_lost = self.store.mark.is_some() && facts.has_replaced(self.store.changelog_id);
@@ -343,12 +379,13 @@ impl Restoring<'_> {
         if self.store.position.is_some() && self.store.changelog_id != facts.id {
             self.discard("the changelog was recreated");
         } else if self.store.position.is_some() && self.may_miss_tombstones(facts) {
-            self.discard("the copy in memory is older than the changelog's delete.retention.ms");
+            self.discard("the member's copy is older than the changelog's delete.retention.ms");
         }
+        self.open_copy().await?;
 
         let place = self.setup.restore_limits.join();
         let (began, first_offset) = loop {
-            let began = BootInstant::now();
+            let began = Currency::now();
             let first_offset = self.store.position;
 
             match self.read(facts, &place, began).await {
@@ -362,12 +399,12 @@ impl Restoring<'_> {
             let why = "the restore has outlasted the changelog's delete.retention.ms; raise that setting";
             return Err(Interruption::Outdated(why.to_owned()));
         }
-        self.store.current_at = began;
+        self.store.currency = began;
         self.store.was_complete = true;
 
         let partition = &self.claim.topic_partition;
-        let entries = self.store.layers.size().entries;
-        let took = BootInstant::now().since(began);
+        let entries = self.store.entries();
+        let took = began.lag();
         tracing::info!(
             %partition,
             entries,
@@ -383,19 +420,18 @@ impl Restoring<'_> {
         &mut self,
         facts: &TopicFacts,
         place: &PlaceInLine<'_>,
-        began: BootInstant,
+        began: Currency,
     ) -> Result<(), ReadError> {
         if self.store.position.is_none() {
             self.store.changelog_id = facts.id;
-            self.store.current_at = began;
+            self.store.currency = began;
         }
 
         Reading::start(self.setup, self.member, self.claim, place, &mut self.store).await.run().await
     }
 
     fn may_miss_tombstones(&self, facts: &TopicFacts) -> bool {
-        let lag = BootInstant::now().since(self.store.current_at);
-        lag > longest_lag(facts.delete_retention, self.store.was_complete)
+        self.store.currency.lag() > longest_lag(facts.delete_retention, self.store.was_complete)
     }
 
     fn discard(&mut self, why: &str) {
@@ -421,7 +457,7 @@ impl Restoring<'_> {
         let own = Mark {
             seal: self.claim.committed_seal(),
             next_offset: claim.positions.acked(),
-            entries: self.store.layers.size().entries,
+            entries: self.store.entries(),
             ..mark_of(claim, self.member, input_partitions)
         };
 
@@ -473,7 +509,7 @@ impl Restoring<'_> {
             halts_changed();
         }
 
-        let recheck_at = problem.is_of_topic().then(|| Instant::now() + RECHECK_INTERVAL);
+        let recheck_at = problem.is_rechecked().then(|| Instant::now() + RECHECK_INTERVAL);
         while self.claim.is_stopped_for_state() {
             sleep(POLL_INTERVAL).await;
 
@@ -519,10 +555,66 @@ impl Restoring<'_> {
             group: &self.member.config.group_id,
             changelog: &self.setup.changelog.topic,
             max_bytes: self.setup.changelog.max_bytes,
+            folder: self.setup.changelog.folder().unwrap_or_default(),
             server: &server,
             leader: self.leader,
         };
         place.explain(problem)
+    }
+}
+
+/// The copy on disk.
+impl Restoring<'_> {
+    /// Gives the store a copy that has not failed, if the changelog has a disk.
+    async fn open_copy(&mut self) -> Result<(), Interruption> {
+        let Some(copies) = self.setup.copies.get() else { return Ok(()) };
+        let cluster_id = self.member.client.options.cluster.get().as_deref().unwrap_or_default().to_owned();
+
+        while self.store.copy.is_none() {
+            self.note_obstacle(WAIT_FOR_DISK.to_owned());
+            let opened = copies.open(self.claim.topic_partition.partition, self.store.reuse).await;
+            let opened = opened.map_err(Interruption::Disk)?;
+
+            let now = clock::millis(clock::now());
+            match opened.header.as_ref().and_then(|header| header.objection(&cluster_id, now)) {
+                Some(why) => self.discard(why),
+                None => self.store.adopt(opened, cluster_id.clone()).map_err(Interruption::Disk)?,
+            }
+        }
+
+        self.store.disk_failure().map_or(Ok(()), |failure| Err(Interruption::Disk(failure.clone())))
+    }
+
+    /// Writes what the restore has read. After a full disk, the partition continues only if that succeeds.
+    async fn checkpoint(&mut self) -> Result<(), Interruption> {
+        if !self.is_disk_unwritable {
+            self.store.tend_copy(Occasion::Milestone);
+            return Ok(());
+        }
+
+        self.store.tend_copy(Occasion::Probe);
+        poll_fn(|task| self.store.poll_copy(task, DiskCopy::is_writing)).await.map_err(Interruption::Disk)
+    }
+
+    /// Prepares the next attempt, and stops the partition before that unless a new copy is likely to help.
+    async fn close_failed_copy(&mut self, error: DiskError, halts_changed: &dyn Fn()) {
+        if let DiskError::Damaged(why) = &error {
+            let earlier = self.store.copy_failed_at.replace(Instant::now());
+            let folder = self.setup.changelog.folder().unwrap_or_default();
+            self.discard(&format!("the copy in folder {folder:?} has failed: {why}"));
+
+            if earlier.is_none_or(|time| time.elapsed() >= SECOND_FAILURE_WITHIN) {
+                return;
+            }
+        } else {
+            // A checkpoint is atomic, so the copy is still as its last one has left it.
+            let reuse = if self.store.copy.is_some() { Reuse::Newest } else { self.store.reuse };
+            self.store.reset(reuse);
+            self.is_disk_unwritable = true;
+        }
+
+        self.report();
+        self.stop(&Problem::Disk(error), halts_changed).await;
     }
 }
 

@@ -1,30 +1,33 @@
 //! One actor's use of one partition's state: its calls, and the seals of their work.
 
 use std::cell::{Cell, Ref, RefCell};
+use std::ops::Bound;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context as Task, Poll};
 use std::time::SystemTime;
 
 use futures_util::future::LocalBoxFuture;
 use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::progress::{Caller, Progress};
+use kafka_troupe_proto::state::disk::DiskError;
 use kafka_troupe_proto::state::{Continuation, Entry, Layers, Mark, ShortBytes, View, format};
 use kafka_troupe_proto::{Outgoing, TopicPartition};
 
 use super::changelog::Clock;
 use super::checking::RecordLimit;
+use super::disk::{DiskCopy, Occasion};
 use super::error::describe;
 use super::former_groups::Ownership;
 use super::record_time::RecordTime;
 use super::reporting::report_store;
 use super::setup::{Member, StateSetup};
-use super::stores::{Lack, LentStore, UncommittedSeal};
+use super::stores::{Currency, Lack, LentStore, UncommittedSeal};
 use super::timer::is_value;
 use super::{Changelog, State, StateError, Timer};
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
-use crate::data::lease::BootInstant;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 use crate::data::registry::OwnedPartition;
 use crate::services::admin::KafkaAdmin;
@@ -33,6 +36,8 @@ use crate::services::admin::KafkaAdmin;
 const SEAL_BYTES: usize = 256 << 10;
 /// The output at which a seal of timers is due. It is small, because no timeout of a transaction lowers it.
 const TIMER_OUTPUT_BYTES: usize = 32 << 10;
+/// With a disk, one call may change so much, however small the caches are.
+const LEAST_CALL_LIMIT: usize = 8 << 20;
 
 /// A restored state. The driver, the [`State`] and its maps share it.
 #[derive(Clone)]
@@ -48,6 +53,9 @@ struct Shared {
     /// `None` if calls follow the wall clock.
     record_time: Option<RecordTime>,
     continuation: Continuation,
+    has_disk: bool,
+    /// With a disk: the memory that the writes of the running call keep from being evicted.
+    call_bytes: Cell<usize>,
     /// `None` once the actor has ended.
     store: RefCell<Option<LentStore>>,
     /// Set while the actor runs.
@@ -99,10 +107,10 @@ pub(super) fn mark_of(claim: &OwnedPartition, member: &Member, input_partitions:
     }
 }
 
-/// The bytes of keys and values at which a seal of this claim is due.
+/// Whether no further write should join the next seal of this claim.
 #[inline]
-fn seal_bytes(claim: &OwnedPartition) -> usize {
-    SEAL_BYTES.min(claim.credit.unit_limit.bytes())
+fn is_seal_full(store: &LentStore, claim: &OwnedPartition) -> bool {
+    store.layers.open_bytes() >= SEAL_BYTES.min(claim.credit.unit_limit.bytes()) || store.is_ahead_of_disk()
 }
 
 /// The life of the actor.
@@ -128,6 +136,8 @@ impl Session {
             is_input_compacted: Cell::new(false),
             record_time: setup.changelog.grace().map(RecordTime::new),
             continuation,
+            has_disk: store.copy.is_some(),
+            call_bytes: Cell::new(0),
             store: RefCell::new(Some(store)),
             claim: RefCell::default(),
             call: RefCell::default(),
@@ -246,7 +256,7 @@ impl Session {
         }
     }
 
-    /// Moves the committed seals into the base, and updates the status.
+    /// Moves the committed seals into the base, begins a checkpoint if one is due, and updates the status.
     pub(crate) fn review(&self) {
         let claim = self.0.claim.borrow();
         let mut store = self.0.store.borrow_mut();
@@ -266,9 +276,10 @@ impl Session {
         // Nobody else writes to the changelog under this claim's lease, and what the base lacks is being
         // committed now.
         if !claim.gate.is_fenced() {
-            store.current_at = BootInstant::now();
+            store.currency = Currency::now();
         }
 
+        store.tend_copy(Occasion::Routine);
         report_store(claim, store, self.changelog(), seals.committed());
     }
 
@@ -311,7 +322,76 @@ impl Session {
     }
 
     pub(crate) fn has_entries(&self) -> bool {
-        self.layers().is_ok_and(|layers| layers.size().entries > 0)
+        self.0.store.borrow().as_ref().is_some_and(|store| store.entries() > 0)
+    }
+}
+
+/// The copy on disk.
+impl Session {
+    /// Whether the actor must end, so that its state can be restored. No call counts from then on.
+    #[inline]
+    pub(crate) fn has_disk_failed(&self) -> bool {
+        self.0.has_disk && self.0.store.borrow().as_ref().is_some_and(|store| store.disk_failure().is_some())
+    }
+
+    /// Whether no call should begin, because what memory cannot evict exceeds its allowance.
+    #[inline]
+    pub(crate) fn is_ahead_of_disk(&self) -> bool {
+        self.0.has_disk && self.0.store.borrow().as_ref().is_some_and(|store| store.is_ahead_of_disk())
+    }
+
+    /// Ready when calls may begin again, or the disk has failed. Only a checkpoint wakes `task`; a commit does
+    /// not.
+    pub(crate) fn poll_disk(&self, task: &mut Task<'_>) -> Poll<()> {
+        self.review();
+
+        match &mut *self.0.store.borrow_mut() {
+            Some(store) => store.poll_copy(task, DiskCopy::is_behind).map(drop),
+            None => Poll::Ready(()),
+        }
+    }
+
+    /// The layers, after `load` has brought what the caller needs from the disk, if there is one.
+    #[inline]
+    fn loaded(
+        &self,
+        load: impl FnOnce(&mut LentStore) -> Result<(), DiskError>,
+    ) -> Result<Ref<'_, Layers>, StateError> {
+        if self.0.has_disk
+            && let Some(store) = &mut *self.0.store.borrow_mut()
+        {
+            load(store).map_err(|error| self.disk_error(&error))?;
+        }
+        self.layers()
+    }
+
+    /// Loads what a write needs, and counts the memory that it keeps until a checkpoint.
+    fn prepare_write(
+        &self,
+        store: &mut LentStore,
+        key: &ShortBytes,
+        entry: Option<&Entry>,
+    ) -> Result<(), StateError> {
+        let max_bytes = self.changelog().max_bytes.max(LEAST_CALL_LIMIT);
+        let call_bytes = self.0.call_bytes.get();
+
+        if call_bytes > max_bytes {
+            self.0.lack.set(Some(Lack::Room(call_bytes)));
+            return Err(StateError::Full { max_bytes: self.changelog().max_bytes });
+        }
+
+        let dirty_bytes =
+            |store: &LentStore| store.copy.as_ref().map_or(0, |copy| copy.cache().dirty_bytes());
+        let before = dirty_bytes(store);
+        store.prepare_write(key, entry).map_err(|error| self.disk_error(&error))?;
+
+        self.0.call_bytes.set(call_bytes + dirty_bytes(store) - before);
+        Ok(())
+    }
+
+    #[cold]
+    fn disk_error(&self, error: &DiskError) -> StateError {
+        StateError::Disk { folder: self.changelog().folder().unwrap_or_default(), why: error.to_string() }
     }
 }
 
@@ -335,13 +415,17 @@ impl Session {
 
         loop {
             let (_, key) = store.layers.first_due().filter(|(due, _)| *due <= until)?;
-            if !is_value(key) || !self.has_unsealed_record() || store.layers.open_bytes() >= seal_bytes(claim)
-            {
+            if !is_value(key) || !self.has_unsealed_record() || is_seal_full(store, claim) {
                 return Some(until);
             }
 
-            // Only a write that adds bytes can fail.
+            // If the disk has failed, the record waits until the driver has ended the actor.
             let key = key.clone();
+            if store.prepare_write(&key, None).is_err() {
+                return Some(until);
+            }
+
+            // Only a write that adds bytes can lack room.
             let _ = store.layers.write(key, None, |_| true);
             store.layers.succeed();
             store.charge();
@@ -351,22 +435,24 @@ impl Session {
     #[inline]
     pub(crate) fn begin_record(&self, record: Record) {
         self.0.call.replace(Some(Call::Record(record)));
+        self.0.call_bytes.set(0);
     }
 
-    /// Begins the call of a timer by deleting it, so that the call may set it again.
-    pub(crate) fn begin_timer(&self, timer: &Timer) {
+    /// Begins the call of a timer by deleting it, so that the call may set it again. If the disk fails, the
+    /// call must be ended without the actor.
+    pub(crate) fn begin_timer(&self, timer: &Timer) -> HandlerResult {
         self.0.call.replace(Some(Call::Timer));
+        self.0.call_bytes.set(0);
         self.0.call_time.set(self.0.record_time.as_ref().map(|_| timer.due_millis()));
         self.0.follower.take();
 
-        // Only a write that adds bytes can fail.
-        let _ = self.write(timer.entry.clone(), None);
+        Ok(self.write(timer.entry.clone(), None)?)
     }
 
     /// Deletes a timer or an expired value, without a call of the actor.
-    pub(crate) fn delete(&self, timer: &Timer) {
-        self.begin_timer(timer);
-        let _ = self.end_call(Ok(()));
+    pub(crate) fn delete(&self, timer: &Timer) -> HandlerResult {
+        let deleted = self.begin_timer(timer);
+        self.end_call(deleted)
     }
 
     /// With record time: the earliest timer that the last call of a timer has set.
@@ -382,9 +468,10 @@ impl Session {
     /// applies.
     #[inline]
     pub(crate) fn end_call(&self, result: HandlerResult) -> HandlerResult {
-        // In neither case is the record at fault, and the handler's error may have lost that mark.
+        // In none of these cases is the record at fault, and the handler's error may have lost that mark.
         let result = match (&*self.0.stop_cause.borrow(), result) {
             (Some(why), _) => Err(HandlerError::transient(why.clone())),
+            _ if self.has_disk_failed() => Err(HandlerError::transient("the copy on disk has failed")),
             (None, Err(error)) => Err(self.judge_error(error)),
             (None, Ok(())) => Ok(()),
         };
@@ -405,7 +492,7 @@ impl Session {
 
         store.layers.succeed();
         self.0.lack.set(None);
-        self.0.is_seal_full.set(store.layers.open_bytes() >= seal_bytes(claim));
+        self.0.is_seal_full.set(is_seal_full(store, claim));
 
         let Some(Call::Record(record)) = call else {
             self.0.unsealed.set(self.0.unsealed.get().max(Unsealed::Timers));
@@ -483,6 +570,11 @@ impl Session {
         let Some(Lack::Room(_)) = self.0.lack.get() else { return None };
         let full = StateError::Full { max_bytes: self.changelog().max_bytes };
 
+        if self.0.has_disk {
+            return Some(format!(
+                "{full}; with a disk, only a single call can need that much, so let it change less"
+            ));
+        }
         if self.0.setup.fed_topic.is_some() {
             return Some(format!("{full}; a join needs room for its longest backlog or stopped source"));
         }
@@ -548,7 +640,7 @@ impl Session {
 
         let record = || Outgoing::to(&*self.0.setup.changelog.topic).partition(self.0.partition.partition);
         let mut mark = mark_of(claim, &self.0.member, self.0.input_partitions);
-        mark.entries = store.layers.successful_size().entries;
+        mark.entries = store.layers.successful_size().entries + store.entries_only_on_disk();
 
         self.0.member.output.seal(claim, |progress| {
             progress.seal(|sealing| {
@@ -566,7 +658,7 @@ impl Session {
         store.uncommitted.push_back(UncommittedSeal { mark, first_due });
     }
 
-    /// The earliest time of a timer or an expiry, in Unix milliseconds.
+    /// The earliest time of a timer or an expiry, in Unix milliseconds. Memory always has that one.
     pub(crate) fn first_due(&self) -> Option<i64> {
         let (due, _) = self.layers().ok()?.first_due()?;
         Some(due)
@@ -580,9 +672,9 @@ impl Session {
     }
 
     /// Whether this timer is set, with its time.
-    pub(crate) fn has_timer(&self, timer: &Timer) -> bool {
-        let Ok(layers) = self.layers() else { return false };
-        layers.get(&timer.entry, View::Successful).and_then(Entry::due) == Some(timer.due_millis())
+    pub(crate) fn has_timer(&self, timer: &Timer) -> Result<bool, StateError> {
+        let layers = self.layers_with(&timer.entry)?;
+        Ok(layers.get(&timer.entry, View::Successful).and_then(Entry::due) == Some(timer.due_millis()))
     }
 
     /// Waits until the partition has handled the input that exists now. Yields `false` if it is stopped or
@@ -594,8 +686,24 @@ impl Session {
 
 /// What the actor does.
 impl Session {
+    /// The layers, which are right about `key`.
     #[inline]
-    pub(super) fn layers(&self) -> Result<Ref<'_, Layers>, StateError> {
+    pub(super) fn layers_with(&self, key: &ShortBytes) -> Result<Ref<'_, Layers>, StateError> {
+        self.loaded(|store| store.load(key))
+    }
+
+    /// The layers, which are right about the first key between these bounds that begins with `prefix`.
+    #[inline]
+    pub(super) fn layers_with_first(
+        &self,
+        bounds: (Bound<&ShortBytes>, Bound<&ShortBytes>),
+        prefix: &[u8],
+    ) -> Result<Ref<'_, Layers>, StateError> {
+        self.loaded(|store| store.load_first(bounds, prefix, self.view()))
+    }
+
+    #[inline]
+    fn layers(&self) -> Result<Ref<'_, Layers>, StateError> {
         let layers =
             Ref::filter_map(self.0.store.borrow(), |store| store.as_ref().map(|store| &store.layers));
         layers.map_err(|_| StateError::Ended)
@@ -649,10 +757,14 @@ impl Session {
         let store = store.as_mut().ok_or(StateError::Ended)?;
         let stores = &self.0.setup.stores;
 
+        if self.0.has_disk {
+            self.prepare_write(store, &key, entry.as_ref())?;
+        }
+
         let mut growth = 0;
         let is_written = store.layers.write(key, entry, |bytes| {
             growth = bytes;
-            stores.has_room(bytes)
+            self.0.has_disk || stores.has_room(bytes)
         });
 
         if !is_written {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, Once, OnceLock, Weak};
 use std::time::Duration;
 
 use actix::ArbiterHandle;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::state::Mark;
@@ -14,10 +14,11 @@ use tokio::time::{Instant, sleep};
 use super::Changelog;
 use super::advice::Problem;
 use super::checking::{TopicFacts, Unanswered};
+use super::disk::{Copies, Disk};
 use super::former_groups::FormerGroups;
 use super::last_mark::last_mark;
 use super::restore_limits::RestoreLimits;
-use super::stores::Stores;
+use super::stores::{KEPT_FOR, Stores};
 use crate::base::failure_log::FailureLog;
 use crate::base::shared_request::SharedRequest;
 use crate::base::sync::lock;
@@ -50,6 +51,8 @@ pub(crate) struct StateSetup {
     member: OnceLock<Arc<Member>>,
     restore_thread: OnceLock<ArbiterHandle>,
     pub(super) stores: Arc<Stores>,
+    /// Set from the member's start if the changelog has a disk.
+    pub(super) copies: OnceLock<Copies>,
     pub(super) restore_limits: RestoreLimits,
     pub(super) former_groups: FormerGroups,
     pub(super) log: FailureLog,
@@ -63,7 +66,8 @@ pub(crate) struct StateSetup {
 impl StateSetup {
     pub(crate) fn new(changelog: Changelog, fed_topic: Option<Arc<str>>) -> Self {
         Self {
-            stores: Stores::new(changelog.max_bytes),
+            stores: Stores::new(changelog.max_bytes - changelog.block_cache_bytes()),
+            copies: OnceLock::new(),
             restore_limits: RestoreLimits::new(changelog.max_bytes),
             changelog,
             fed_topic,
@@ -90,6 +94,30 @@ impl StateSetup {
     /// two at once.
     pub(crate) fn set_restore_thread(&self, thread: ArbiterHandle) {
         self.restore_thread.get_or_init(|| thread);
+    }
+
+    /// Lets `thread` do all work on the changelog's `disk` but the reads, until it stops or the member has
+    /// `ended`.
+    #[cfg_attr(not(feature = "state-disk"), expect(dead_code, reason = "only that feature has a disk"))]
+    pub(crate) fn start_disk(
+        &self,
+        disk: Arc<dyn Disk>,
+        thread: &ArbiterHandle,
+        ended: BoxFuture<'static, ()>,
+    ) {
+        let (copies, mut jobs) = Copies::new(disk, self.changelog.folder().unwrap_or_default());
+        self.copies.get_or_init(|| copies);
+        let closing = ClosingStores(Arc::clone(&self.stores));
+
+        let work = async move {
+            let _closing = closing;
+            tokio::select! {
+                biased;
+                () = ended => {}
+                () = jobs.run() => {}
+            }
+        };
+        tasks::spawn_in(thread, || Box::pin(work));
     }
 
     pub(super) fn restore_thread(&self) -> Option<&ArbiterHandle> {
@@ -144,14 +172,33 @@ impl StateSetup {
     }
 }
 
-/// Drops the stores of partitions that have moved long ago, and warns when the others come near the limit.
+/// Closes the stores when it is dropped.
+struct ClosingStores(Arc<Stores>);
+
+impl Drop for ClosingStores {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+/// Drops the stores and the copies of partitions that have moved long ago, and warns when the others come near
+/// the limit. This begins with the first assignment.
 async fn watch_stores(setup: Weak<StateSetup>) {
+    let began = Instant::now();
     let mut was_nearly_full = false;
 
     loop {
         sleep(SWEEP_INTERVAL).await;
         let Some(setup) = setup.upgrade() else { return };
         setup.stores.drop_expired();
+
+        if let Some(copies) = setup.copies.get() {
+            // After a long downtime all copies are old, and their partitions may arrive one by one.
+            if began.elapsed() >= KEPT_FOR {
+                copies.delete_unused(KEPT_FOR);
+            }
+            continue;
+        }
 
         let Changelog { topic: changelog, max_bytes, .. } = &setup.changelog;
         let bytes = setup.stores.needed_bytes();

@@ -11,15 +11,18 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicId;
+use kafka_troupe_proto::state::disk::{DiskError, Header};
 use kafka_troupe_proto::state::{Layers, Mark};
 use tokio::time::{Instant, sleep};
 
+use super::disk::{DiskCopy, Occasion, Reuse};
+use crate::base::clock;
 use crate::base::sync::lock;
 use crate::data::lease::BootInstant;
 use crate::data::registry::OwnedPartition;
 
 /// How long the store of a partition that has moved stays parked, while there is room.
-const KEPT_FOR: Duration = Duration::from_secs(600);
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(600);
 /// How long a claim waits for its predecessor to return the store, before it restores another.
 const RETURN_WAIT: Duration = Duration::from_secs(1);
 const RETURN_POLL: Duration = Duration::from_millis(2);
@@ -27,6 +30,12 @@ const RETURN_POLL: Duration = Duration::from_millis(2);
 /// The state of one partition.
 pub(super) struct Store {
     pub(super) layers: Layers,
+    /// With this, the layers hold only some entries, and each must be [loaded](super::caching) before its use.
+    pub(super) copy: Option<Box<DiskCopy>>,
+    /// Which copy the next restore may open, while there is none.
+    pub(super) reuse: Reuse,
+    /// When the partition's last copy has failed.
+    pub(super) copy_failed_at: Option<Instant>,
     /// The base has all committed records of the changelog before this offset. `None` while it has read none.
     pub(super) position: Option<i64>,
     /// The last mark before that offset.
@@ -42,12 +51,34 @@ pub(super) struct Store {
     /// base.
     pub(super) is_partial: bool,
     pub(super) changelog_id: Option<TopicId>,
-    /// The base lacks no change from before this time, or its first restore began then.
-    pub(super) current_at: BootInstant,
+    pub(super) currency: Currency,
     /// A restore has ended once.
     pub(super) was_complete: bool,
     /// Set while the layers above the base belong to a claim.
     pub(super) owner: Option<Owner>,
+}
+
+/// The base lacks no change from before this time, or its first restore began then.
+#[derive(Clone, Copy)]
+pub(super) struct Currency {
+    noted_at: BootInstant,
+    /// A copy on disk can be older than the boot of the machine, and so than any `BootInstant`.
+    lag_then: Duration,
+}
+
+impl Currency {
+    pub(super) fn now() -> Self {
+        Self::lagging(Duration::ZERO)
+    }
+
+    pub(super) fn lagging(lag: Duration) -> Self {
+        Self { noted_at: BootInstant::now(), lag_then: lag }
+    }
+
+    /// How long ago that time is.
+    pub(super) fn lag(self) -> Duration {
+        BootInstant::now().since(self.noted_at) + self.lag_then
+    }
 }
 
 /// What becomes true of the base when a seal commits.
@@ -77,6 +108,9 @@ impl Store {
     pub(super) fn new() -> Self {
         Self {
             layers: Layers::default(),
+            copy: None,
+            reuse: Reuse::Newest,
+            copy_failed_at: None,
             position: None,
             mark: None,
             committed_due: None,
@@ -84,10 +118,54 @@ impl Store {
             lack: None,
             is_partial: false,
             changelog_id: None,
-            current_at: BootInstant::now(),
+            currency: Currency::now(),
             was_complete: false,
             owner: None,
         }
+    }
+
+    /// An estimate of the store's memory.
+    #[inline]
+    pub(super) fn bytes(&self) -> usize {
+        self.layers.size().bytes + self.copy.as_ref().map_or(0, |copy| copy.cache().own_bytes())
+    }
+
+    /// The values and timers that the running call sees.
+    pub(super) fn entries(&self) -> u64 {
+        self.layers.size().entries + self.entries_only_on_disk()
+    }
+
+    pub(super) fn entries_only_on_disk(&self) -> u64 {
+        self.copy.as_ref().map_or(0, |copy| copy.cache().entries_only_on_disk())
+    }
+
+    /// With a failure, the layers must not be read any more. They still know what to seal.
+    #[inline]
+    pub(super) fn disk_failure(&self) -> Option<&DiskError> {
+        self.copy.as_ref()?.failure()
+    }
+
+    /// See [`DiskCopy::is_behind`].
+    #[inline]
+    pub(super) fn is_ahead_of_disk(&self) -> bool {
+        self.copy.as_ref().is_some_and(|copy| copy.is_behind())
+    }
+
+    pub(super) fn checkpoint_if_due(&mut self, occasion: Occasion) {
+        let (Some(copy), Some(position)) = (&mut self.copy, self.position) else { return };
+        if !copy.wants_checkpoint(&self.layers, position, occasion) {
+            return;
+        }
+
+        let header = Header {
+            changelog_id: self.changelog_id.map_or_else(Vec::new, |id| id.0.to_vec()),
+            position,
+            mark: self.mark.clone(),
+            current_at: clock::now().checked_sub(self.currency.lag()).map_or(0, clock::millis),
+            was_complete: self.was_complete,
+            ..Header::default()
+        };
+        copy.begin_checkpoint(&self.layers, header);
     }
 
     /// Whether a claim needs the store for its next actor.
@@ -109,6 +187,8 @@ pub(super) struct Stores {
 struct Shelf {
     parked: BTreeMap<i32, Parked>,
     lent: BTreeSet<i32>,
+    /// The member has ended, so no store is parked any more.
+    is_closed: bool,
 }
 
 struct Parked {
@@ -132,7 +212,7 @@ impl Stores {
         shelf.lent.insert(partition);
         let store = shelf.parked.remove(&partition).map_or_else(Store::new, |parked| parked.store);
 
-        let charged = store.layers.size().bytes;
+        let charged = store.bytes();
         LentStore { store, partition, charged, stores: Arc::clone(self) }
     }
 
@@ -144,7 +224,7 @@ impl Stores {
     pub(super) fn needed_bytes(&self) -> usize {
         let shelf = lock(&self.shelf);
         let spare = shelf.parked.values().filter(|parked| !parked.store.is_needed());
-        let spare_bytes: usize = spare.map(|parked| parked.store.layers.size().bytes).sum();
+        let spare_bytes: usize = spare.map(|parked| parked.store.bytes()).sum();
 
         self.used.load(Relaxed).saturating_sub(spare_bytes)
     }
@@ -190,8 +270,16 @@ impl Stores {
 
     fn free(&self, parked: Option<Parked>) {
         if let Some(parked) = parked {
-            self.used.fetch_sub(parked.store.layers.size().bytes, Relaxed);
+            self.used.fetch_sub(parked.store.bytes(), Relaxed);
         }
+    }
+
+    /// Drops the parked stores, and those that return later. That unlocks their copies, although the
+    /// application may still hold the handle of the ended member.
+    pub(super) fn close(&self) {
+        let mut shelf = lock(&self.shelf);
+        shelf.is_closed = true;
+        shelf.parked.clear();
     }
 
     /// Drops the stores that have been parked for too long.
@@ -224,7 +312,7 @@ impl LentStore {
     /// Makes the store count with its present size.
     #[inline]
     pub(super) fn charge(&mut self) {
-        let bytes = self.store.layers.size().bytes;
+        let bytes = self.store.bytes();
 
         if bytes != self.charged {
             // The sum wraps around if the store has shrunk.
@@ -233,9 +321,24 @@ impl LentStore {
         }
     }
 
-    /// By how much a restore has grown the store beyond what counts towards the limit.
+    /// The memory that a store with a copy may take: what the others leave, and at least an equal share. If the
+    /// limit is exceeded, this first drops the stores of partitions that have moved.
+    pub(super) fn allowance(&self) -> usize {
+        let stores = &self.stores;
+        stores.has_room(0);
+
+        let share = stores.max_bytes / lock(&stores.shelf).lent.len().max(1);
+        let of_others = stores.used.load(Relaxed).saturating_sub(self.charged);
+        share.max(stores.max_bytes.saturating_sub(of_others))
+    }
+
+    /// By how much a restore has grown the store beyond what counts towards the limit. A store with a copy
+    /// keeps within its allowance by itself.
     pub(super) fn uncharged(&self) -> usize {
-        self.store.layers.size().bytes.saturating_sub(self.charged)
+        if self.store.copy.is_some() {
+            return 0;
+        }
+        self.store.bytes().saturating_sub(self.charged)
     }
 
     /// Like [`charge`](Self::charge), but returns `false` instead if the store has grown by more than fits.
@@ -258,7 +361,12 @@ impl LentStore {
 
     /// Empties the store, so that the next restore reads the whole changelog.
     pub(super) fn discard(&mut self) {
-        self.store = Store::new();
+        self.reset(Reuse::Nothing);
+    }
+
+    /// Empties the store and closes its copy.
+    pub(super) fn reset(&mut self, reuse: Reuse) {
+        self.store = Store { reuse, copy_failed_at: self.store.copy_failed_at, ..Store::new() };
         self.charge();
     }
 }
@@ -281,11 +389,17 @@ impl DerefMut for LentStore {
 
 impl Drop for LentStore {
     fn drop(&mut self) {
+        if !self.store.is_needed() {
+            self.store.checkpoint_if_due(Occasion::Milestone);
+        }
         self.charge_or_discard();
 
         let store = std::mem::replace(&mut self.store, Store::new());
         let mut shelf = lock(&self.stores.shelf);
         shelf.lent.remove(&self.partition);
+        if shelf.is_closed {
+            return;
+        }
 
         let replaced = shelf.parked.insert(self.partition, Parked { store, since: Instant::now() });
         drop(shelf);

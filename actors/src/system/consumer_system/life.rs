@@ -108,8 +108,10 @@ pub(crate) struct Life {
 
 #[derive(Default)]
 struct State {
-    /// All threads except the control thread, which stops the others.
+    /// All threads except those of disks, and the control thread, which stops the others.
     threads: Vec<Thread>,
+    /// These write only disposable copies, so a shutdown is complete without them.
+    disk_threads: Vec<Thread>,
     /// Keep the member's supervised actors running until its end.
     served_by: Vec<ServedMember>,
     /// Keeps the member in its application's list.
@@ -159,6 +161,12 @@ impl Life {
     /// Registers a thread to stop with the member.
     pub(super) fn add_thread(&self, thread: Thread) {
         self.state().threads.push(thread);
+    }
+
+    /// Registers a thread to stop after the others, which give it their last checkpoints.
+    #[cfg(feature = "state-disk")]
+    pub(super) fn add_disk_thread(&self, thread: Thread) {
+        self.state().disk_threads.push(thread);
     }
 
     /// Makes the stop of a supervised actor shut this member down, and wait for its end.
@@ -230,6 +238,14 @@ impl Life {
                 self.cut_off(format!(
                     "{name}: the thread is still busy and will stop when its work finishes"
                 ));
+            }
+        }
+
+        let disk_threads = std::mem::take(&mut self.state().disk_threads);
+        disk_threads.iter().for_each(Thread::stop);
+        for thread in disk_threads {
+            if thread.join(until).is_err() {
+                tracing::warn!("the disk is still busy, so the next start may read more of the changelog");
             }
         }
 

@@ -85,7 +85,7 @@ pub use life::{Shutdown, ShutdownError, ShutdownOutcome};
 pub use recovery::SkipOutcome;
 pub use start::builder::Builder;
 pub use status::sessions::GroupMembership;
-pub use status::{DueTimer, StateStatus, Status, TableStatus, TimerWait};
+pub use status::{DiskStatus, DueTimer, StateStatus, Status, TableStatus, TimerWait};
 
 use crate::base::mailbox::{Address, metered};
 use crate::base::supervise::RestartBudget;

@@ -16,6 +16,7 @@ use crate::{PARTITIONS, Result};
 const MAX_BYTES: usize = 3 << 30;
 /// The entries that the queue of each partition keeps.
 pub const QUEUE_LENGTH: i64 = 100;
+const WEEK: Duration = Duration::from_secs(7 * 86_400);
 const GRACE: Duration = Duration::from_secs(1);
 
 static RESTORED: AtomicI32 = AtomicI32::new(0);
@@ -34,6 +35,10 @@ pub enum Job {
     Queue,
     /// Stores its key, and sets a timer for it that never fires, as a join does for an order.
     Orders,
+    /// Stores its key for a week, unless that is there.
+    Keep,
+    /// Does the same, and emits each key that it stores to the topic `GROUP-unique`.
+    Deduplicate,
 }
 
 struct BigEndian;
@@ -57,7 +62,9 @@ struct Worker {
     job: Job,
     state: State,
     by_key: Map<Vec<u8>, u64>,
+    seen: Map<Vec<u8>, u64>,
     queue: Map<i64, u64>,
+    output: String,
     lifetime: Duration,
     records: u64,
 }
@@ -89,6 +96,12 @@ impl Handler<Record> for Worker {
             Job::Lifetimes => self.by_key.put_for(key, &1, self.lifetime)?,
             Job::Timers => self.state.wake_after("t", key, self.lifetime)?,
             Job::Queue => self.enqueue(record.offset())?,
+            Job::Keep | Job::Deduplicate if self.seen.get(key)?.is_some() => {}
+            Job::Keep => self.seen.put_for(key, &1, WEEK)?,
+            Job::Deduplicate => {
+                self.seen.put_for(key, &1, WEEK)?;
+                self.state.emit(Outgoing::to(&self.output).key(key).value(""))?;
+            }
             Job::Orders => {
                 self.by_key.put(key, &1)?;
                 self.state.wake_after("t", key, Duration::from_secs(3_600))?;
@@ -120,6 +133,13 @@ pub struct Place<'a> {
     pub group: &'a str,
     /// The records are forwarded to the topic `GROUP-fed`, which the actor reads.
     pub is_joined: bool,
+    pub disk: Option<Disk<'a>>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Disk<'a> {
+    pub folder: &'a str,
+    pub cache_bytes: usize,
 }
 
 impl Place<'_> {
@@ -136,8 +156,14 @@ impl Place<'_> {
         streams: u32,
     ) -> Result<ConsumerHandle> {
         let config = ConsumerConfig::builder().bootstrap_servers(self.bootstrap).group_id(self.group);
-        let config = config.exactly_once(true).property("auto.offset.reset", "earliest").build()?;
+        let mut config = config.exactly_once(true).property("auto.offset.reset", "earliest");
+        if job == Job::Deduplicate {
+            // Its members are killed, and the group should not wait long for them.
+            config = config.property("session.timeout.ms", "6000").property("heartbeat.interval.ms", "1000");
+        }
+        let config = config.build()?;
 
+        let output = format!("{}-unique", self.group);
         let began = Instant::now();
         let load = async move |state: State| {
             if RESTORED.fetch_add(1, Relaxed) + 1 == PARTITIONS {
@@ -147,7 +173,9 @@ impl Place<'_> {
             Ok::<_, StateError>(Worker {
                 job,
                 by_key: state.map("c", BigEndian)?,
+                seen: state.map("s", BigEndian)?,
                 queue: state.map("q", BigEndian)?,
+                output: output.clone(),
                 state,
                 lifetime: Duration::from_millis(records / 2),
                 records,
@@ -172,8 +200,11 @@ impl Place<'_> {
 
     /// Runs a job until the standard input ends.
     pub async fn run(&self, job: Job, records: u64) -> Result {
-        let mut changelog = self.changelog().max_bytes(MAX_BYTES);
-        if matches!(job, Job::Lifetimes | Job::Timers) {
+        let mut changelog = match self.disk {
+            Some(Disk { folder, cache_bytes }) => self.changelog().on_disk(folder).max_bytes(cache_bytes),
+            None => self.changelog().max_bytes(MAX_BYTES),
+        };
+        if matches!(job, Job::Lifetimes | Job::Timers | Job::Keep | Job::Deduplicate) {
             changelog = changelog.record_time(GRACE);
         }
 

@@ -67,6 +67,26 @@ pub async fn verify_writes(bootstrap: &str, changelog: &str, records: u64) -> Re
     }
 }
 
+/// Checks that a topic has each key of the input exactly once.
+pub async fn verify_unique(bootstrap: &str, topic: &str, keys: u64) -> Result {
+    let mut found = Vec::new();
+    read(bootstrap, topic, |record| {
+        found.push(u64::from_str_radix(str::from_utf8(record.key().unwrap_or_default())?, 16)?);
+        Ok(())
+    })
+    .await?;
+
+    let mut expected = Vec::from_iter((0..keys).map(|number| number.wrapping_mul(SCATTER)));
+    found.sort_unstable();
+    expected.sort_unstable();
+
+    if found == expected {
+        Ok(())
+    } else {
+        Err(format!("the {} records of {topic} are not the {keys} keys", found.len()).into())
+    }
+}
+
 /// Checks that each partition ends with a full queue.
 pub async fn verify_queues(bootstrap: &str, changelog: &str) -> Result {
     let mut entries = HashSet::new();

@@ -272,7 +272,10 @@ impl Checkpoint {
 
 /// A copy in memory, for tests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct MemoryRows(BTreeMap<ShortBytes, ShortBytes>);
+pub struct MemoryRows {
+    rows: BTreeMap<ShortBytes, ShortBytes>,
+    bytes: usize,
+}
 
 impl MemoryRows {
     /// Applies a checkpoint.
@@ -283,27 +286,29 @@ impl MemoryRows {
         })
     }
 
-    /// Sets a row, or deletes it without a value.
-    pub fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
-        match value {
-            Some(value) => self.0.insert(key.into(), value.into()),
-            None => self.0.remove(key),
+    fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let replaced = match value {
+            Some(value) => self.rows.insert(key.into(), value.into()),
+            None => self.rows.remove(key),
         };
+
+        self.bytes += value.map_or(0, |value| key.len() + value.len());
+        self.bytes -= replaced.map_or(0, |value| key.len() + value.len());
     }
 
     /// The bytes of all keys and values.
     pub fn bytes(&self) -> u64 {
-        self.0.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum()
+        self.bytes as u64
     }
 }
 
 impl Rows for MemoryRows {
     fn get(&self, key: &[u8]) -> Result<Option<ShortBytes>, DiskError> {
-        Ok(self.0.get(key).cloned())
+        Ok(self.rows.get(key).cloned())
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), DiskError> {
-        for (key, value) in self.0.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to))) {
+        for (key, value) in self.rows.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to))) {
             if visit(key, value)?.is_break() {
                 break;
             }

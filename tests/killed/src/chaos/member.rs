@@ -265,7 +265,9 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     }
     let (journal, other) = (Arc::clone(&worker.journal), Arc::clone(&worker.journal));
     let builder = if args.state {
-        builder.subscription(state::subscribe(worker, &changelog, args.record_time.map(Duration::from_secs)))
+        let disk = (args.index > 0).then(|| args.folder.join("state"));
+        let grace = args.record_time.map(Duration::from_secs);
+        builder.subscription(state::subscribe(worker, &changelog, grace, disk))
     } else {
         builder.rebalance_listener(worker.clone().start()).subscription(worker.subscribe(args.index))
     };

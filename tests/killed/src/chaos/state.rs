@@ -1,9 +1,11 @@
 //! `--state`: each member counts its records and timers in durable state, and the changelog must end with the exact counts.
+//! The first member keeps that state in memory, and the others in real files below one path.
 //!
 //! With `--record-time`, it also counts two things that downtime would otherwise change. The input's timestamps tell what they
 //! must be.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -23,6 +25,8 @@ const KEYS: i64 = 50;
 /// One in so many records sets a timer.
 const RECORDS_PER_TIMER: i64 = 10;
 const TIMER_DELAY: Duration = Duration::from_secs(2);
+/// With a disk, memory holds only a part of the keys.
+const CACHE_BYTES: usize = 24_000;
 /// The key of the count of timers.
 const FIRED: &str = "fired";
 /// With record time: the key of the count of records whose key had not passed within [`LIFETIME`].
@@ -49,10 +53,19 @@ pub fn create_changelog(cluster: &Cluster, group: &str) -> Result {
 }
 
 /// `grace` is that of record time.
-pub fn subscribe(worker: Worker, changelog: &str, grace: Option<Duration>) -> Subscribed {
+pub fn subscribe(
+    worker: Worker,
+    changelog: &str,
+    grace: Option<Duration>,
+    disk: Option<PathBuf>,
+) -> Subscribed {
     let changelog = match grace {
         Some(grace) => Changelog::topic(changelog).record_time(grace),
         None => Changelog::topic(changelog).wall_clock(),
+    };
+    let changelog = match disk {
+        Some(path) => changelog.on_disk(path).max_bytes(CACHE_BYTES),
+        None => changelog,
     };
 
     Subscription::topic(TOPIC).handle_state(changelog, async move |state: State| {

@@ -91,6 +91,8 @@ pub enum Choice {
     RecordTime,
     /// Those timers wait for a further topic, whose handler is slow.
     FedBy,
+    /// Durable state is on a disk, which is slow, and sometimes erased, damaged or full.
+    OnDisk,
     /// The subscription delays its records.
     Delay,
     /// The policy holds no record while calls fail.
@@ -177,7 +179,7 @@ impl Choice {
             TransientTimeouts => Some(Timeouts),
             KeepRetrying => Some(StopPartition),
             Aborts => Some(Transactions),
-            RecordTime | FedBy => Some(DurableState),
+            RecordTime | FedBy | OnDisk => Some(DurableState),
             ActixSupervisor | UnrelatedEnds => Some(SharedActor),
             FatalRequests | FailingFactory => Some(SupervisedActor),
             Backpressure => Some(HandOvers),
@@ -288,6 +290,13 @@ pub fn add_waits(chosen: &mut BTreeSet<Choice>, seed: u64) {
         if choice.fits(chosen) && chooses(seed, &format!("{choice:?}"), once_in) {
             chosen.insert(choice);
         }
+    }
+}
+
+/// Gives durable state a disk, if the seed chooses that.
+pub fn add_disk(chosen: &mut BTreeSet<Choice>, seed: u64) {
+    if OnDisk.fits(chosen) && chooses(seed, "OnDisk", 2) {
+        chosen.insert(OnDisk);
     }
 }
 

@@ -60,6 +60,11 @@ pub fn add(run: &Run, scene: &Arc<Scene>) {
             scene.cluster.compact(CHANGELOG);
         });
     }
+    if scene.has(OnDisk) {
+        repeat(run, scene, "disk-fault", Duration::from_secs(4), async |scene, chance| {
+            trouble_disk(scene, &chance).await;
+        });
+    }
     if scene.has(UnrelatedEnds) {
         repeat(run, scene, "actor-end", Duration::from_millis(1_200), async |scene, chance| {
             end_actors(scene, &chance);
@@ -155,6 +160,25 @@ fn end_actors(scene: &Scene, chance: &Chance) {
 
     // this fails if no actor is running
     let _ = scene.unrelated_ends.send(ending);
+}
+
+/// Erases or damages all copies of durable state, or makes the disk slow or full for a while.
+async fn trouble_disk(scene: &Scene, chance: &Chance) {
+    let disk = scene.cluster.disk();
+    let fault = chance.one_of(&["erased", "damaged", "full", "slow"]).expect("there are faults");
+    scene.trace.log(format_args!("the disk is {fault}"));
+
+    match fault {
+        "erased" => return disk.erase(),
+        "damaged" => return disk.damage(),
+        "full" => disk.set_full(true),
+        _ => disk.set_delay(chance.millis(1, 300)),
+    }
+
+    let end = Instant::now() + chance.millis(500, 4_000);
+    sleep_until(end.min(scene.calm_at)).await;
+    disk.set_full(false);
+    disk.set_delay(Duration::from_millis(2));
 }
 
 /// Deletes old records of a partition that the group reads, most often only committed ones.

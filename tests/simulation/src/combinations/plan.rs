@@ -34,6 +34,8 @@ const CHOICES_OF_SHARED_ACTORS: u64 = COMBINATION_SEEDS + ALL_CHOICES + 30_000;
 const CHOICES_OF_WAITS: u64 = COMBINATION_SEEDS + ALL_CHOICES + 40_000;
 /// Earlier seeds lack supervised actors and backpressure.
 const CHOICES_OF_SUPERVISION: u64 = COMBINATION_SEEDS + ALL_CHOICES + 80_000;
+/// Earlier seeds keep durable state in memory.
+const CHOICES_OF_DISKS: u64 = COMBINATION_SEEDS + ALL_CHOICES + 83_000;
 
 pub struct Plan {
     pub choices: BTreeSet<Choice>,
@@ -52,6 +54,9 @@ impl Plan {
         }
         if seed >= CHOICES_OF_SUPERVISION {
             choices::add_backpressure(&mut plan.choices, seed);
+        }
+        if seed >= CHOICES_OF_DISKS {
+            choices::add_disk(&mut plan.choices, seed);
         }
         plan
     }
@@ -195,7 +200,7 @@ fn may_add(choice: Choice, way: Way, group: Group) -> bool {
         // these stand for a way or a group
         Replies | PullsWithAcks | SharedActor | SupervisedActor | NoGroup => false,
         // these are added last
-        FedBy | Delay | Backpressure => false,
+        FedBy | Delay | Backpressure | OnDisk => false,
         Transactions => group.is_broker_group(),
         CoPartitioned => group != Group::Bridge,
         // a timeout cannot cancel an `AtomicResponse`

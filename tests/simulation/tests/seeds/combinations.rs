@@ -239,6 +239,15 @@ fn a_start_offset_after_a_panic_neither_loses_output_nor_restarts_the_retries() 
 }
 
 #[test]
+fn durable_state_on_a_failing_disk_combines_with_other_choices() {
+    let seeds = (83_000..).map(|number| COMBINATION_SEEDS + ALL_CHOICES + number);
+
+    for seed in seeds.filter(|seed| choices_of(*seed).contains(&Choice::OnDisk)).take(8) {
+        check(seed);
+    }
+}
+
+#[test]
 #[ignore = "long run: more seeds"]
 fn many_more_combinations_pass() {
     let first = troupe_audit::seed(81_000) + ALL_CHOICES;
@@ -254,6 +263,7 @@ fn many_more_combinations_pass() {
         Choice::SupervisedActor,
         Choice::Backpressure,
         Choice::FedBy,
+        Choice::OnDisk,
         Choice::Delay,
     ]
     .into_iter()

@@ -27,6 +27,8 @@ pub(crate) struct StateReport {
     pub(crate) bytes: usize,
     /// The limit for all partitions of the subscription.
     pub(crate) max_bytes: usize,
+    /// `None` without `Changelog::on_disk`.
+    pub(crate) disk: Option<DiskReport>,
     pub(crate) next_timer: Option<NextTimer>,
     /// The next timer waits until the input that existed at its time is handled.
     pub(crate) is_awaiting_input: bool,
@@ -41,6 +43,17 @@ pub(crate) struct StateReport {
     pub(crate) untimed_records: u64,
     /// Since when the changelog is not the one from which the state was restored.
     pub(crate) changelog_lost: Option<SystemTime>,
+}
+
+/// A partition's copy on disk.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct DiskReport {
+    pub(crate) bytes: u64,
+    /// The lookups that memory has answered, and those that have needed the disk.
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
+    /// No call begins until a checkpoint has freed memory.
+    pub(crate) is_behind: bool,
 }
 
 /// What keeps the sources of a fed topic from being forwarded.
@@ -220,6 +233,11 @@ impl OwnedPartition {
 
     pub(crate) fn is_restoring(&self) -> bool {
         self.has_state() && self.state_report().restore.is_some()
+    }
+
+    /// Whether delivery waits for a checkpoint.
+    pub(crate) fn is_ahead_of_disk(&self) -> bool {
+        self.has_state() && self.state_report().disk.is_some_and(|disk| disk.is_behind)
     }
 
     /// Reports whether the changelog was deleted or recreated since the restore. Returns the explanation if

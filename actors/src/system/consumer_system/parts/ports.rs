@@ -1,4 +1,4 @@
-//! The parts of a member that tests can replace: its ZooKeeper client, broker transport and threads.
+//! The parts of a member that tests can replace: its ZooKeeper client, broker transport, disk and threads.
 
 use std::io;
 use std::sync::Arc;
@@ -21,6 +21,9 @@ use crate::system::threads::{CONTROL, FETCHING, Thread};
 pub(crate) struct Ports {
     pub(crate) connector: Arc<dyn ZkConnector>,
     pub(crate) transport: Transport,
+    /// `None` for the file system.
+    #[cfg(feature = "state-disk")]
+    pub(crate) disk: Option<Arc<dyn crate::services::state::Disk>>,
     pub(crate) threads: Threads,
     /// `None` if each handler's thread has a runtime of its own.
     pub(crate) stream_runtime: Option<StreamRuntime>,
@@ -34,6 +37,8 @@ impl Default for Ports {
         Self {
             connector: Arc::new(ZooKeeperAsync),
             transport: Transport::default(),
+            #[cfg(feature = "state-disk")]
+            disk: None,
             threads: Threads::default(),
             stream_runtime: None,
             #[cfg(feature = "testkit")]
@@ -65,6 +70,22 @@ impl Ports {
                 let thread = Thread::of_handler(name, system.clone(), self.stream_runtime.as_ref())?;
                 let arbiter = thread.arbiter();
                 life.add_thread(thread);
+                Ok(arbiter)
+            }
+            #[cfg(feature = "testkit")]
+            Threads::Here => Ok(Arbiter::current()),
+        }
+    }
+
+    /// An arbiter that may block on the disk of durable state.
+    #[cfg(feature = "state-disk")]
+    pub(crate) fn arbiter_for_disk(&self, life: &Life) -> io::Result<ArbiterHandle> {
+        match self.threads {
+            Threads::Own => {
+                let at_end = || {};
+                let thread = Thread::own("troupe-disk", at_end)?;
+                let arbiter = thread.arbiter();
+                life.add_disk_thread(thread);
                 Ok(arbiter)
             }
             #[cfg(feature = "testkit")]

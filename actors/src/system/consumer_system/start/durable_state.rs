@@ -20,8 +20,12 @@ use crate::services::joins::source_offsets::{Join, Objection, SourceTopic};
 use crate::services::joins::source_wait::SourceWait;
 use crate::services::log_ends::Requests;
 use crate::services::state::{Changelog, Member};
+#[cfg(feature = "state-disk")]
+use crate::services::state::{Disk, Files};
 use crate::system::consumer_system::StartError;
 use crate::system::consumer_system::catching_up::Scope;
+#[cfg(feature = "state-disk")]
+use crate::system::consumer_system::{life::Life, parts::ports::Ports};
 use crate::system::subscription::subscribed::{Subscribed, Topics, dead_letter_topics};
 
 /// The time until the check of a join is repeated during an outage.
@@ -34,7 +38,7 @@ pub(super) fn check(all: &[Subscribed], config: &ConsumerConfig, has_listener: b
 
     for Subscribed { topics, state, .. } in all {
         let Some(setup) = state else { continue };
-        let Changelog { topic: changelog, max_bytes, .. } = &setup.changelog;
+        let Changelog { topic: changelog, max_bytes, disk_path, .. } = &setup.changelog;
 
         let why = if !config.exactly_once {
             "durable state needs transactions, or a crash would count records twice; set \
@@ -54,6 +58,8 @@ pub(super) fn check(all: &[Subscribed], config: &ConsumerConfig, has_listener: b
             format!("the member already uses topic {changelog}; give the changelog a topic of its own")
         } else if *max_bytes == 0 {
             "Changelog::max_bytes is 0, which holds nothing; set a positive limit".to_owned()
+        } else if disk_path.as_ref().is_some_and(|path| path.as_os_str().is_empty()) {
+            "the path of Changelog::on_disk is empty; name a folder".to_owned()
         } else {
             continue;
         };
@@ -154,6 +160,23 @@ pub(super) fn start_threads(
         if let Some(setup) = state.as_ref().filter(|_| *streams > 1) {
             setup.set_restore_thread(start(format!("restores of {topics}"))?);
         }
+    }
+    Ok(())
+}
+
+/// Gives each subscription with `Changelog::on_disk` its disk, and a thread for that.
+#[cfg(feature = "state-disk")]
+pub(super) fn start_disks(all: &[Subscribed], ports: &Ports, life: &Arc<Life>) -> io::Result<()> {
+    let setups = all.iter().filter_map(|subscribed| subscribed.state.as_ref());
+
+    for setup in setups.filter(|setup| setup.changelog.disk_path.is_some()) {
+        let files = || Arc::new(Files::new(setup.changelog.block_cache_bytes())) as Arc<dyn Disk>;
+        let disk = ports.disk.clone().unwrap_or_else(files);
+        let thread = ports.arbiter_for_disk(life)?;
+
+        let life = Arc::clone(life);
+        let ended = async move { drop(life.over().await) };
+        ports.in_process(|| setup.start_disk(disk, &thread, ended.boxed()));
     }
     Ok(())
 }

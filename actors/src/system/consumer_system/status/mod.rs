@@ -22,7 +22,7 @@ use crate::base::actor_meter::ActorMetrics;
 use crate::data::share_status::ShareStatus;
 use crate::services::writer::OutputStatus;
 use sessions::GroupMembership;
-pub use states::{DueTimer, StateStatus, TimerWait};
+pub use states::{DiskStatus, DueTimer, StateStatus, TimerWait};
 
 /// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later
 /// releases add fields.

@@ -17,12 +17,14 @@ const QUICK_RESTORE: Duration = Duration::from_secs(1);
 pub struct StateStatus {
     /// The topic that stores the state.
     pub changelog: String,
-    /// The values and timers in memory, as of at most a second ago.
+    /// The values and timers, as of at most a second ago.
     pub entries: u64,
-    /// An estimate of their memory, which counts towards `Changelog::max_bytes`.
+    /// An estimate of the memory that the state takes, which counts towards `Changelog::max_bytes`.
     pub bytes: usize,
     /// `Changelog::max_bytes`, which limits the sum of `bytes` over the member's partitions of this topic.
     pub max_bytes: usize,
+    /// With `Changelog::on_disk`: the partition's copy.
+    pub disk: Option<DiskStatus>,
     /// Whether the state is being restored. The partition has no actor meanwhile.
     pub is_restoring: bool,
     /// The offsets of the changelog that the restore has yet to read, once that is known.
@@ -38,6 +40,20 @@ pub struct StateStatus {
     /// Whether the changelog was deleted or recreated since the restore, so that the state exists only in
     /// memory, or is gone.
     pub is_changelog_lost: bool,
+}
+
+/// The copy on disk of one partition's durable state. Its counts begin when the copy is opened.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskStatus {
+    /// The size of its files.
+    pub bytes: u64,
+    /// The reads and writes of a key for which the cache of entries has sufficed.
+    pub hits: u64,
+    /// Those that have had to ask the copy, even if the key is not there either.
+    pub misses: u64,
+    /// Whether delivery waits, because the cache is full of writes that the copy lacks.
+    pub is_behind: bool,
 }
 
 /// A timer or an expiry of durable state that waits although its time has come.
@@ -99,6 +115,12 @@ pub(crate) fn add_state(status: &mut Status, claim: &OwnedPartition) {
         entries: report.entries,
         bytes: report.bytes,
         max_bytes: report.max_bytes,
+        disk: report.disk.map(|disk| DiskStatus {
+            bytes: disk.bytes,
+            hits: disk.hits,
+            misses: disk.misses,
+            is_behind: disk.is_behind,
+        }),
         is_restoring: report.restore.is_some(),
         remaining_offsets: report.restore.as_ref().and_then(|restore| restore.remaining),
         failing_timer: claim.failing_timer().map(|timer| timer.number),

@@ -15,7 +15,7 @@ use kafka_troupe::{HandlerError, HandlerResult, Record, Subscribed, Subscription
 use tokio::time::sleep;
 use troupe_ways::CHANGELOG;
 
-use super::Choice::{FailingCalls, RecordTime};
+use super::Choice::{FailingCalls, OnDisk, RecordTime};
 use super::application::{Application, Attempt};
 use super::{Id, waits};
 pub use verdict::{await_timers, check};
@@ -43,6 +43,9 @@ pub fn subscribe(app: Arc<Application>, topic: Subscription) -> Subscribed {
     let changelog = Changelog::topic(CHANGELOG);
     let changelog =
         if app.scene.has(RecordTime) { changelog.record_time(GRACE) } else { changelog.wall_clock() };
+    // The cache has room for a few entries.
+    let changelog =
+        if app.scene.has(OnDisk) { changelog.on_disk("/state").max_bytes(2_000) } else { changelog };
 
     topic.handle_state(changelog, async move |state: State| {
         app.query().await;

@@ -8,6 +8,7 @@ use kafka_troupe::state::Changelog;
 use kafka_troupe::testkit::{StoredRecord, TestCluster, TestRecord, run};
 use tokio::time::{Instant, sleep};
 
+use super::Storage;
 use super::timed_jobs::{Job, PARTITIONS, sorted_output};
 
 const GRACE: Duration = Duration::from_secs(2);
@@ -22,6 +23,7 @@ struct Deployment<'a> {
     cluster: &'a TestCluster,
     job: Job,
     name: &'static str,
+    storage: &'a Storage,
 }
 
 impl Deployment<'_> {
@@ -35,6 +37,7 @@ impl Deployment<'_> {
         let config = self.cluster.config(self.name).exactly_once(true).property("fetch.wait.max.ms", "500");
         let config = config.property("session.timeout.ms", "6000").property("heartbeat.interval.ms", "2000");
         let changelog = Changelog::topic(self.changelog()).record_time(GRACE);
+        let changelog = self.storage.for_next_process(changelog);
 
         let builder = self.cluster.builder(config.build().unwrap());
         builder.subscription(self.job.subscribe(changelog, self.name, None)).start().await.unwrap()
@@ -107,8 +110,9 @@ fn check(job: Job, seed: u64) {
     run(async {
         let began = Instant::now();
         let cluster = &TestCluster::without_zookeeper(1).topic("orders", PARTITIONS);
+        let storage = &Storage::default();
         let [live, interrupted, rebuilt] =
-            ["live", "interrupted", "rebuilt"].map(|name| Deployment { cluster, job, name });
+            ["live", "interrupted", "rebuilt"].map(|name| Deployment { cluster, job, name, storage });
 
         let mut random = fastrand::Rng::with_seed(seed);
         let mut of_downtime = random.fork();

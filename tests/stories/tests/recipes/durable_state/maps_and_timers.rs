@@ -188,18 +188,22 @@ fn summing(group: Group) -> Simulation {
             group.cluster(3).topic("orders", PARTITIONS as usize).topic("sums", 1).topic("fired", 1);
         let cluster = run.cluster(cluster.compacted_topic("state", PARTITIONS as usize));
 
-        run.members(2, cluster.config("billing").exactly_once(true), |builder, process| {
+        let storage = super::Storage::default();
+        run.members(2, cluster.config("billing").exactly_once(true), move |builder, process| {
             let load = async move |state: State| {
                 let sums = state.map("sums", Json::new())?;
                 anyhow::Ok(Summing { state, sums, process: process.clone() })
             };
 
             let skipping = Subscription::topic("orders").on_failure(FailurePolicy::retry(0).then(Then::Skip));
-            builder.subscription(skipping.handle_state(Changelog::topic("state").wall_clock(), load))
+            let changelog = storage.for_next_process(Changelog::topic("state").wall_clock());
+            builder.subscription(skipping.handle_state(changelog, load))
         });
 
         let cleaned = cluster.clone();
         run.fault("compaction", async move |_| cleaned.compact("state"));
+        let disk = cluster.disk().clone();
+        run.fault("damaged-disk", async move |_| disk.damage());
         let _: Vec<TestRecord> = run.inputs("orders", orders(40));
         run.settle().await;
 

@@ -299,9 +299,10 @@ fn story(job: Job, group: Group) -> Simulation {
         let cluster = group.cluster(3).topic("orders", PARTITIONS).topic("results", PARTITIONS);
         let cluster = run.cluster(cluster.compacted_topic("state", PARTITIONS));
 
+        let storage = super::Storage::default();
         run.members(2, cluster.config("billing").exactly_once(true), move |builder, process| {
             builder.subscription(job.subscribe(
-                Changelog::topic("state").record_time(GRACE),
+                storage.for_next_process(Changelog::topic("state").record_time(GRACE)),
                 "results",
                 Some(process),
             ))

@@ -78,6 +78,7 @@ fn changing(group: Group) -> Simulation {
 
         // The processes take turns, so partitions move from the first deployment to the second, and back.
         let processes = AtomicUsize::new(0);
+        let storage = super::Storage::default();
         run.members(2, cluster.config("carts").exactly_once(true), move |builder, _| {
             let moves_values = processes.fetch_add(1, Relaxed) % 2 == 1;
             let load = async move |state: State| {
@@ -85,7 +86,8 @@ fn changing(group: Group) -> Simulation {
                 let new = state.map("carts-2", Json::new())?;
                 Ok::<_, StateError>(Carts { old, new, moves_values })
             };
-            builder.subscription(Subscription::topic("orders").handle_state(Changelog::topic("state"), load))
+            let changelog = storage.for_next_process(Changelog::topic("state"));
+            builder.subscription(Subscription::topic("orders").handle_state(changelog, load))
         });
 
         let _: Vec<TestRecord> = run.inputs("orders", orders(40));

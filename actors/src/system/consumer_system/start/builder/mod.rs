@@ -317,6 +317,14 @@ impl Builder {
         self
     }
 
+    /// Replaces the file system for `Changelog::on_disk`.
+    #[cfg(all(feature = "testkit", feature = "state-disk"))]
+    #[doc(hidden)]
+    pub fn with_disk(mut self, disk: crate::services::state::MemoryDisk) -> Self {
+        self.ports.disk = Some(Arc::new(disk));
+        self
+    }
+
     /// Makes the actors and handlers of an [in-memory](Self::in_memory) member tasks of `process`.
     #[cfg(feature = "testkit")]
     #[doc(hidden)]
@@ -554,6 +562,8 @@ impl Builder {
         let listener = self.start_listener(system, life)?;
         #[cfg(feature = "state")]
         durable_state::start_threads(&self.subscribed, |name| self.ports.arbiter_for(name, system, life))?;
+        #[cfg(feature = "state-disk")]
+        durable_state::start_disks(&self.subscribed, &self.ports, life)?;
 
         let plan = StreamPlan {
             subscribed: &self.subscribed,

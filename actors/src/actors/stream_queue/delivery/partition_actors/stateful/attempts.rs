@@ -8,6 +8,7 @@ use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, LazyCall, OwnCall, wrapping};
 use crate::actors::stream_queue::delivery::partition_actors::host::EndOfCall;
 use crate::actors::stream_queue::delivery::sequential::callee::{CallOrDecodeError, ChunkCallee};
+use crate::actors::stream_queue::errors::cause::Postponed;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerResult, Record};
 use crate::data::registry::OwnedPartition;
@@ -64,10 +65,16 @@ impl<H: Callee> InAttempts<'_, H> {
         self.claim.actor.set_calling(false);
 
         match answer {
-            Answer::Now(result) => Answer::Now(self.session.end_call(result)),
+            Answer::Now(result) => Answer::Now(end_call(self.session, result)),
             Answer::Later(later) => pending(later, self.actor.is_waiting(), self.session, self.claim),
         }
     }
+}
+
+/// A failure of the disk uses up no attempt of a record.
+#[inline(always)]
+fn end_call(session: &Session, result: HandlerResult) -> HandlerResult {
+    session.end_call(result).map_err(|error| if session.has_disk_failed() { Postponed.into() } else { error })
 }
 
 fn pending(mut answer: Later, is_waiting: bool, session: &Session, claim: &Arc<OwnedPartition>) -> Answer {
@@ -105,7 +112,7 @@ impl<H: Callee> Callee for InAttempts<'_, H> {
 
         let result = ready!(polled);
         call.session = None;
-        Poll::Ready(self.session.end_call(result))
+        Poll::Ready(end_call(self.session, result))
     }
 }
 
@@ -123,8 +130,10 @@ impl<T, H: Call<Record<T>>> Call<Record<T>> for InAttempts<'_, H> {
 
 impl<H: Call<Timer>> Call<Timer> for InAttempts<'_, H> {
     fn call(&mut self, timer: Timer) -> Answer {
-        self.session.begin_timer(&timer);
-        self.attempt(|actor| actor.call(timer))
+        match self.session.begin_timer(&timer) {
+            Ok(()) => self.attempt(|actor| actor.call(timer)),
+            failed => Answer::Now(end_call(self.session, failed)),
+        }
     }
 
     fn call_lazily(&mut self, _: Timer) -> LazyCall {

@@ -46,6 +46,8 @@ use timers::Timers;
 const SEAL_AFTER: Duration = Duration::from_millis(20);
 /// How often an idle driver updates its base and the status.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a driver that waits for its disk looks for a commit.
+const COMMIT_POLL: Duration = Duration::from_millis(20);
 /// How many timers fire before records and the actor's mailbox are served.
 const TIMERS_PER_BURST: u32 = 256;
 /// With record time: how often records and the timers between them take turns before the actor's mailbox is
@@ -129,6 +131,11 @@ impl StateDriver {
             self.seal();
         }
 
+        // The next poll ends the actor.
+        if self.session.has_disk_failed() && !self.session.is_in_call() {
+            task.waker().wake_by_ref();
+        }
+
         self.host.claim.actor.changed.notify_waiters();
         polled
     }
@@ -178,14 +185,14 @@ impl StateDriver {
         self.host.driver.queue().do_send(HaltsChanged(vec![Arc::clone(claim)]));
     }
 
-    /// Whether the input topic has more partitions than the state was restored for, or is a fed topic that
-    /// has become compacted.
-    fn has_topic_changed(&self) -> bool {
+    /// Whether the copy on disk has failed, or the input topic has more partitions than the state was restored
+    /// for, or is a fed topic that has become compacted.
+    fn needs_restore(&self) -> bool {
         let count = self.registry.partition_count(&self.host.claim.topic_partition.topic);
         let has_grown =
             count.is_some_and(|count| i64::from(count.get()) > i64::from(self.session.input_partitions()));
 
-        has_grown || self.session.is_input_compacted()
+        has_grown || self.session.is_input_compacted() || self.session.has_disk_failed()
     }
 
     fn deliver(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
@@ -195,8 +202,13 @@ impl StateDriver {
         ready!(self.finish_burst(callee, task));
 
         // After a change of the topic, the next restore stops the partition.
-        if self.host.claim.gate.is_closed() || self.has_topic_changed() {
+        if self.host.claim.gate.is_closed() || self.needs_restore() {
             return self.host.driver.finish_record(callee, task);
+        }
+
+        if self.session.is_ahead_of_disk() {
+            ready!(self.host.driver.finish_record(callee, task));
+            ready!(self.wait_for_disk(task));
         }
 
         let wants_burst = !is_turn_of_records && self.wants_burst(task);
@@ -228,6 +240,20 @@ impl StateDriver {
             task.waker().wake_by_ref();
         }
         delivered
+    }
+
+    /// Ready when checkpoints have freed enough memory for further calls. They can write only what has
+    /// committed.
+    fn wait_for_disk(&mut self, task: &mut Task<'_>) -> Poll<()> {
+        self.seal();
+
+        let polled = self.session.poll_disk(task);
+        let next_look = Instant::now() + COMMIT_POLL;
+        if polled.is_pending() && next_look < self.review_timer.deadline() {
+            self.review_timer.as_mut().reset(next_look);
+            task.waker().wake_by_ref();
+        }
+        polled
     }
 
     /// Delivers records, each after the timers that precede its timestamp. Ready when the stream has ended.
@@ -315,8 +341,7 @@ impl StateDriver {
 
         let Some(timer) = self.timers.next() else { return false };
         if timer.is_expiry() || self.timers.troubles.take_skip(&timer) {
-            self.session.delete(&timer);
-            return true;
+            return self.session.delete(&timer).is_ok();
         }
 
         burst.calling = Some(timer.clone());
@@ -339,6 +364,10 @@ impl StateDriver {
             self.timers.succeeded(&timer);
             return true;
         };
+
+        if self.session.has_disk_failed() {
+            return false;
+        }
 
         let partition = &self.host.claim.topic_partition;
         let why = format!("{timer}: {error:#}");
@@ -416,15 +445,25 @@ impl Drop for StateDriver {
             self.host.driver.release();
         }
 
+        // Nor is a record or a timer at fault if its handler unwraps the error of the disk.
+        let has_disk_failed = self.session.has_disk_failed();
+        if has_disk_failed {
+            self.host.driver.release();
+        }
+
         if let Some(burst) = &mut self.burst {
             burst.answer = None;
-            if let Some(timer) = burst.calling.take().filter(|_| !self.host.claim.gate.is_closed()) {
+
+            let is_at_fault = !self.host.claim.gate.is_closed() && !has_disk_failed;
+            if let Some(timer) = burst.calling.take().filter(|_| is_at_fault) {
                 self.timers.troubles.failed(&timer, format!("{timer}: the actor has panicked or stopped"));
             }
         }
+
+        let needs_restore = self.needs_restore();
         self.session.end();
 
-        if self.has_topic_changed() && !self.host.claim.gate.is_closed() {
+        if needs_restore && !self.host.claim.gate.is_closed() {
             let has_copy = true;
             self.host.claim.begin_restore(has_copy);
         }

@@ -56,7 +56,11 @@ impl Troubles {
         if (!self.is_reported && self.chain.is_none()) || session.is_in_call() {
             return;
         }
-        self.chain.take_if(|chain| chain.next.due_millis() > horizon || !session.has_timer(&chain.next));
+        let is_gone = |timer| matches!(session.has_timer(timer), Ok(false));
+        if self.chain.as_ref().is_some_and(|chain| chain.next.due_millis() > horizon || is_gone(&chain.next))
+        {
+            self.chain = None;
+        }
 
         let first = session.first_timer().map(|timer| timer.number());
         let chain = self.chain.as_ref().map(|chain| chain.number);

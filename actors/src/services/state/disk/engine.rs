@@ -1,0 +1,208 @@
+//! A copy's rows in lsm-tree.
+//!
+//! The tree has no memtable and no journal: each checkpoint is ingested as sorted files.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Arc;
+
+use kafka_troupe_proto::state::ShortBytes;
+use kafka_troupe_proto::state::disk::{Checkpoint, DiskError, RowVisitor, Rows};
+use lsm_tree::compaction::Leveled;
+use lsm_tree::config::PartitioningPolicy;
+use lsm_tree::{AbstractTree as _, AnyTree, Cache, Config, DescriptorTable, Guard as _, SeqNo};
+use lsm_tree::{SequenceNumberCounter, Slice};
+
+use super::long_keys::{self, Bucket, BucketWriter, HEAD_BYTES};
+use super::port::Tree;
+use crate::base::panics::message_of;
+
+/// Names the file of the tree's present version, and has its checksum.
+const CURRENT_FILE: &str = "current";
+/// The files that all trees of a subscription keep open together.
+const OPEN_FILES: usize = 256;
+const TABLE_BYTES: u64 = 8 << 20;
+/// Garbage below this size is not worth a rewrite of the whole tree.
+const TOLERATED_GARBAGE: u64 = 64 << 10;
+/// Each read sees the latest version, and holds on to it by itself. So a compaction keeps nothing for readers,
+/// which lets it delete its old files at once.
+const LATEST: SeqNo = SeqNo::MAX;
+
+pub(super) fn disk_error(error: io::Error) -> DiskError {
+    use ErrorKind::*;
+
+    match error.kind() {
+        StorageFull | QuotaExceeded | FileTooLarge | ReadOnlyFilesystem | PermissionDenied
+        | NotADirectory => DiskError::Unwritable(error.to_string()),
+        _ => DiskError::Damaged(error.to_string()),
+    }
+}
+
+fn engine_error(error: lsm_tree::Error) -> DiskError {
+    match error {
+        lsm_tree::Error::Io(error) => disk_error(error),
+        other => DiskError::Damaged(format!("a file is damaged ({other:?})")),
+    }
+}
+
+/// Runs code of the engine, which answers some damage with a panic.
+fn guarded<T>(work: impl FnOnce() -> Result<T, DiskError>) -> Result<T, DiskError> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        Err(DiskError::Damaged(format!("the engine panicked: {}", message_of(&*panic))))
+    })
+}
+
+/// What the trees of one subscription share.
+pub(super) struct Engine {
+    blocks: Arc<Cache>,
+    descriptors: Arc<DescriptorTable>,
+}
+
+impl Engine {
+    pub(super) fn new(cache_bytes: usize) -> Self {
+        Self {
+            blocks: Arc::new(Cache::with_capacity_bytes(cache_bytes as u64)),
+            descriptors: Arc::new(DescriptorTable::new(OPEN_FILES)),
+        }
+    }
+
+    /// Opens the tree in a locked folder, or creates one.
+    pub(super) fn open(&self, folder: &Path, lock: File) -> Result<Box<dyn Tree>, DiskError> {
+        check_version_file(folder)?;
+
+        // Unpartitioned filters and indexes would stay in memory, or would be too large for the cache.
+        let sequence = SequenceNumberCounter::default();
+        let config = Config::new(folder, sequence.clone(), SequenceNumberCounter::default())
+            .use_cache(Arc::clone(&self.blocks))
+            .use_descriptor_table(Some(Arc::clone(&self.descriptors)))
+            .filter_block_partitioning_policy(PartitioningPolicy::all(true))
+            .index_block_partitioning_policy(PartitioningPolicy::all(true));
+
+        guarded(|| {
+            let tree = config.open().map_err(engine_error)?;
+
+            // A row with a lower number than its predecessor would lose against that.
+            sequence.set(tree.get_highest_seqno().map_or(0, |highest| highest + 1));
+            Ok(Box::new(LsmTree { tree, sequence, _lock: lock }) as Box<dyn Tree>)
+        })
+    }
+}
+
+/// The engine does not check the file that lists its tables. With a damaged list, it would omit a table, and
+/// answer from older ones.
+fn check_version_file(folder: &Path) -> Result<(), DiskError> {
+    let current = match fs::read(folder.join(CURRENT_FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        current => current.map_err(disk_error)?,
+    };
+    let damaged = || DiskError::Damaged("the list of its files is damaged".to_owned());
+
+    let (version, rest) = current.split_first_chunk().ok_or_else(damaged)?;
+    let checksum = rest.first_chunk().ok_or_else(damaged)?;
+    let listing = fs::read(folder.join(format!("v{}", u64::from_le_bytes(*version)))).map_err(disk_error)?;
+
+    if xxhash_rust::xxh3::xxh3_128(&listing) == u128::from_le_bytes(*checksum) {
+        Ok(())
+    } else {
+        Err(damaged())
+    }
+}
+
+struct LsmTree {
+    tree: AnyTree,
+    /// Rises with each new version of the tree.
+    sequence: SequenceNumberCounter,
+    _lock: File,
+}
+
+impl LsmTree {
+    fn row(&self, key: &[u8]) -> Result<Option<Slice>, DiskError> {
+        self.tree.get(key, LATEST).map_err(engine_error)
+    }
+
+    fn bucket(&self, head: &[u8]) -> Result<Bucket, DiskError> {
+        Bucket::from_row(self.row(head)?.as_deref().unwrap_or_default())
+    }
+
+    /// Whether about half of the files are deleted rows. Their deletions are too small to fill a level, so
+    /// ordinary compactions may never bring the two together.
+    fn is_mostly_garbage(&self, state_bytes: u64) -> bool {
+        let bytes = self.tree.disk_space();
+        let has_many_deletions = self.tree.tombstone_count() > self.tree.approximate_len() as u64 / 4;
+
+        bytes > TOLERATED_GARBAGE && (has_many_deletions || bytes / 2 > state_bytes + TOLERATED_GARBAGE)
+    }
+}
+
+impl Rows for LsmTree {
+    fn get(&self, key: &[u8]) -> Result<Option<ShortBytes>, DiskError> {
+        guarded(|| match key.split_at_checked(HEAD_BYTES) {
+            None => Ok(self.row(key)?.as_deref().map(ShortBytes::from)),
+            Some((head, tail)) => Ok(self.bucket(head)?.get(tail).map(ShortBytes::from)),
+        })
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), DiskError> {
+        guarded(|| {
+            for row in self.tree.range::<&[u8], _>(long_keys::heads_of(from, to), LATEST, None) {
+                let (key, value) = row.into_inner().map_err(engine_error)?;
+
+                let flow = match key.len() {
+                    HEAD_BYTES => Bucket::from_row(&value)?.visit(&key, from..to, visit)?,
+                    _ => visit(&key, &value)?,
+                };
+                if flow.is_break() {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+impl Tree for LsmTree {
+    fn write(&self, checkpoint: &Checkpoint) -> Result<(), DiskError> {
+        guarded(|| {
+            let mut ingestion = self.tree.ingestion().map_err(engine_error)?;
+            let mut ingest = |key: &[u8], value: Option<&[u8]>| {
+                let written = match value {
+                    Some(value) => ingestion.write(key, value),
+                    None => ingestion.write_tombstone(key),
+                };
+                written.map_err(engine_error)
+            };
+
+            let mut writer = BucketWriter::new(&mut ingest, |head: &[u8]| self.bucket(head));
+            checkpoint.write_rows(&mut |key, value| writer.write(key, value))?;
+            writer.finish_bucket()?;
+
+            ingestion.finish().map_err(engine_error)
+        })
+    }
+
+    fn compact(&self, state_bytes: u64) -> Result<(), DiskError> {
+        let strategy = Arc::new(Leveled::default().with_table_target_size(TABLE_BYTES));
+
+        guarded(|| {
+            if self.is_mostly_garbage(state_bytes) {
+                return self.tree.major_compact(TABLE_BYTES, LATEST).map_err(engine_error);
+            }
+
+            // Each call makes at most one step.
+            loop {
+                let before = self.sequence.get();
+                self.tree.compact(strategy.clone(), LATEST).map_err(engine_error)?;
+
+                if self.sequence.get() == before {
+                    return Ok(());
+                }
+            }
+        })
+    }
+
+    fn bytes(&self) -> u64 {
+        self.tree.disk_space()
+    }
+}
