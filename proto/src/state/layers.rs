@@ -35,8 +35,28 @@ pub enum View {
 struct Change {
     /// The entry before the first of them.
     before: Option<Entry>,
-    /// The length of the value after the last of them. `None` if that was a deletion.
-    value_bytes: Option<usize>,
+    after: After,
+}
+
+/// What the last write to a key has left.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum After {
+    Nothing,
+    /// A copy, which needs no allocation, and spares the seal a search of all entries.
+    Short(Entry),
+    /// An entry whose value has this length.
+    Long(usize),
+}
+
+impl After {
+    #[inline]
+    fn of(entry: Option<&Entry>) -> Self {
+        match entry {
+            None => Self::Nothing,
+            Some(entry) if entry.value.is_inline() => Self::Short(entry.clone()),
+            Some(entry) => Self::Long(entry.value.len()),
+        }
+    }
 }
 
 impl Change {
@@ -44,8 +64,11 @@ impl Change {
     /// the entry, which needs no record.
     #[inline]
     fn record_bytes(&self, key: &[u8]) -> Option<usize> {
-        let needs_record = self.before.is_some() || self.value_bytes.is_some();
-        needs_record.then(|| key.len() + self.value_bytes.unwrap_or(0))
+        match &self.after {
+            After::Nothing => self.before.is_some().then_some(key.len()),
+            After::Short(entry) => Some(key.len() + entry.value.len()),
+            After::Long(value_bytes) => Some(key.len() + value_bytes),
+        }
     }
 }
 
@@ -146,14 +169,14 @@ impl Layers {
         entry: Option<Entry>,
         has_room: impl FnOnce(usize) -> bool,
     ) -> bool {
-        let value_bytes = entry.as_ref().map(|entry| entry.value.len());
+        let after = After::of(entry.as_ref());
         let before = match self.entries.replace_if(&key, entry, has_room) {
             Ok(before) => before,
             Err(NoRoom) => return false,
         };
 
-        if before.is_some() || value_bytes.is_some() {
-            self.attempt.entry(key).or_insert(Change { before, value_bytes }).value_bytes = value_bytes;
+        if before.is_some() || !matches!(after, After::Nothing) {
+            self.attempt.entry(key).or_insert(Change { before, after: After::Nothing }).after = after;
         }
         true
     }
@@ -180,7 +203,7 @@ impl Layers {
             }
             Slot::Occupied(mut slot) => {
                 self.open_bytes -= slot.get().record_bytes(slot.key()).unwrap_or(0);
-                slot.get_mut().value_bytes = change.value_bytes;
+                slot.get_mut().after = change.after;
 
                 match slot.get().record_bytes(slot.key()) {
                     Some(bytes) => self.open_bytes += bytes,
@@ -207,9 +230,10 @@ impl Layers {
 
         let this = &*self;
         let changes = this.seals.back().into_iter().flat_map(|seal| &seal.changes);
-        changes.map(|(key, change)| {
-            let entry = change.value_bytes.and_then(|_| this.get(key, View::Successful));
-            (key, entry)
+        changes.map(|(key, change)| match &change.after {
+            After::Nothing => (key, None),
+            After::Short(entry) => (key, Some(entry)),
+            After::Long(_) => (key, this.get(key, View::Successful)),
         })
     }
 
@@ -325,7 +349,8 @@ mod tests {
     }
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
-        let entry = (vec(any::<u8>(), 0..3), proptest::option::of(0..4_i64));
+        let value = prop_oneof![vec(any::<u8>(), 0..3), vec(any::<u8>(), 30)];
+        let entry = (value, proptest::option::of(0..4_i64));
         let entry = proptest::option::of(entry.prop_map(|(value, due)| Entry::new(&value, due)));
         let step = prop_oneof![
             8 => (0..4_u8, entry).prop_map(|(key, entry)| Step::Write(key, entry)),

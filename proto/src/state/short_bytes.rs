@@ -20,6 +20,14 @@ enum Place {
     Heap(Box<[u8]>),
 }
 
+impl ShortBytes {
+    /// Whether a clone needs no allocation.
+    #[inline]
+    pub(super) fn is_inline(&self) -> bool {
+        matches!(self.0, Place::Inline { .. })
+    }
+}
+
 impl From<&[u8]> for ShortBytes {
     #[inline]
     fn from(source: &[u8]) -> Self {

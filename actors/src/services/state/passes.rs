@@ -6,17 +6,46 @@
 //! remain. The second pass reads the same offsets again, and applies only the keys from `n` on. A store with a
 //! copy on disk needs only one pass.
 
-use kafka_troupe_proto::state::ShortBytes;
 use kafka_troupe_proto::state::disk::DiskError;
 use kafka_troupe_proto::state::format::{Change, EXPIRES, FormatError};
+use kafka_troupe_proto::state::{Entry, Mark, ShortBytes};
 
 use super::stores::{LentStore, Store};
 use crate::data::record::Record;
 
-/// Why a record was not applied.
-pub(super) enum Unapplied {
-    Refused(FormatError),
-    Disk(DiskError),
+/// What a record counts towards a step beside its key and its value.
+const RECORD_OVERHEAD: usize = 80;
+
+/// Consecutive records of a changelog, which are applied together.
+#[derive(Default)]
+pub(super) struct Step {
+    writes: Vec<(ShortBytes, Option<Entry>)>,
+    last_mark: Option<Mark>,
+    /// The offset after the last record.
+    end: Option<i64>,
+    bytes: usize,
+}
+
+impl Step {
+    #[inline]
+    pub(super) fn add(&mut self, record: &Record) -> Result<(), FormatError> {
+        let key = record.key().unwrap_or_default();
+
+        match Change::parse(record.key(), record.value(), record.header(EXPIRES))? {
+            Change::Mark(mark) => self.last_mark = Some(mark),
+            Change::Write { entry, .. } => self.writes.push((key.into(), entry)),
+        }
+
+        self.end = Some(record.offset() + 1);
+        self.bytes += key.len() + record.value().map_or(0, <[u8]>::len) + RECORD_OVERHEAD;
+        Ok(())
+    }
+
+    /// An estimate of what the records can add to a state.
+    #[inline]
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
 }
 
 /// One read of the changelog's offsets. The default covers all keys.
@@ -37,23 +66,23 @@ impl Pass {
         self.end.is_some_and(|end| offset >= end)
     }
 
-    /// Applies a record, and moves the store's position past it.
-    #[inline]
-    pub(super) fn apply(&self, record: &Record, store: &mut LentStore) -> Result<(), Unapplied> {
-        let change = Change::parse(record.key(), record.value(), record.header(EXPIRES));
+    /// Applies the records, and moves the store's position past them.
+    pub(super) fn apply(&self, mut step: Step, store: &mut LentStore) -> Result<(), DiskError> {
+        // Neighbouring keys share the blocks that they read from the disk. The sort is stable, so the last
+        // write of a key stays its last.
+        if store.copy.is_some() {
+            step.writes.sort_by(|(one, _), (other, _)| one.cmp(other));
+        }
 
-        match change.map_err(Unapplied::Refused)? {
-            Change::Mark(mark) => store.mark = Some(mark),
-            Change::Write { entry, .. } => {
-                let key = ShortBytes::from(record.key().unwrap_or_default());
-                if !store.is_partial || self.covers(&key) {
-                    store.prepare_write(&key, entry.as_ref()).map_err(Unapplied::Disk)?;
-                    store.layers.restore(&key, entry);
-                }
+        for (key, entry) in step.writes {
+            if !store.is_partial || self.covers(&key) {
+                store.prepare_write(&key, entry.as_ref())?;
+                store.layers.restore(&key, entry);
             }
         }
 
-        store.position = Some(record.offset() + 1);
+        store.mark = step.last_mark.or(store.mark.take());
+        store.position = step.end.or(store.position);
         Ok(())
     }
 

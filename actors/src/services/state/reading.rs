@@ -9,12 +9,13 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::state::disk::DiskError;
+use kafka_troupe_proto::state::format::FormatError;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::advice::Problem;
 use super::disk::{DiskCopy, Occasion};
-use super::passes::{Pass, Unapplied};
+use super::passes::{Pass, Step};
 use super::reporting::report_size;
 use super::restore_limits::{Length, PlaceInLine, Verdict};
 use super::setup::{Member, StateSetup};
@@ -25,10 +26,10 @@ use crate::services::admin::{
     KafkaAdmin, PartitionReadError, PartitionReadOptions, PartitionReader, ReadProgress, ReadUntil, StartAt,
 };
 
-/// After so many records, or so much growth, a restore checks its limits and lets the thread's other
-/// partitions run.
-const RECORDS_PER_STEP: u32 = 2_048;
+/// After records of this size, a restore checks its limits and lets the thread's other partitions run.
 const BYTES_PER_STEP: usize = 256 << 10;
+/// The more keys a step has, the more of them share a block of the disk.
+const BYTES_PER_STEP_ON_DISK: usize = 4 << 20;
 /// A restore that gets no record for so long reports that, and lets another have its turn.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How often a restore looks at the others while it waits for their memory.
@@ -75,6 +76,13 @@ pub(super) struct Reading<'a> {
     turn: Option<Turn<'a>>,
     /// The reader's position at the last report.
     reported: Option<i64>,
+}
+
+/// What follows the records of a [`Step`].
+enum AfterStep {
+    More,
+    EndOfPass,
+    EndOfLog,
 }
 
 /// The permission to fetch.
@@ -136,7 +144,7 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Reads to the end. The store's position follows each record, so this may be cancelled at any time.
+    /// Reads to the end. The store's position follows each step, so this may be cancelled at any time.
     pub(super) async fn run(mut self) -> Result<(), ReadError> {
         loop {
             self.read_pass().await?;
@@ -165,41 +173,50 @@ impl<'a> Reading<'a> {
                 continue;
             }
 
-            let bytes_per_step = BYTES_PER_STEP.min(self.setup.changelog.max_bytes / 64);
-            let bytes_at_next_step = self.store.layers.size().bytes + bytes_per_step;
+            let (step, next) = self.gather().await?;
+            self.pass.apply(step, self.store).map_err(Interruption::Disk)?;
 
-            for _ in 0..RECORDS_PER_STEP {
-                let Some(record) = self.next_record().await? else { return Ok(self.finish()?) };
-                if self.pass.ends_before(record.offset()) {
-                    return Ok(());
-                }
-
-                self.pass.apply(&record, self.store).map_err(|why| unapplied(why, record.offset()))?;
-
-                // A restore that has given up its turn asks for one again when records arrive.
-                let has_grown = self.store.layers.size().bytes > bytes_at_next_step;
-                if self.turn.is_none() || has_grown || self.store.is_ahead_of_disk() {
-                    break;
-                }
+            match next {
+                AfterStep::More => tokio::task::yield_now().await,
+                AfterStep::EndOfPass => return Ok(()),
+                AfterStep::EndOfLog => return Ok(self.finish()?),
             }
-            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Waits for a record, and takes those that are at hand after it.
+    async fn gather(&mut self) -> Result<(Step, AfterStep), ReadError> {
+        let most_bytes = match self.store.copy {
+            None => BYTES_PER_STEP.min(self.setup.changelog.max_bytes / 64),
+            Some(_) => BYTES_PER_STEP_ON_DISK.min(self.store.allowance() / 3),
+        };
+        let mut step = Step::default();
+        let mut next = self.wait_for_next().await?;
+
+        loop {
+            match next {
+                None => return Ok((step, AfterStep::EndOfLog)),
+                Some(Ok(record)) if self.pass.ends_before(record.offset()) => {
+                    return Ok((step, AfterStep::EndOfPass));
+                }
+                Some(Ok(record)) => step.add(&record).map_err(|error| refusal(error, record.offset()))?,
+                Some(Err(error)) => interruption(error).map_or(Ok(()), Err)?,
+            }
+
+            // A restore that has given up its turn asks for one again when records arrive.
+            let may_continue = self.turn.is_some() && step.bytes() < most_bytes;
+            match may_continue.then(|| self.reader.next().now_or_never()).flatten() {
+                Some(at_hand) => next = at_hand,
+                None => return Ok((step, AfterStep::More)),
+            }
         }
     }
 
     /// Returns `None` at the end of the changelog.
-    #[inline]
-    async fn next_record(&mut self) -> Result<Option<Record>, ReadError> {
+    async fn wait_for_next(&mut self) -> Result<Option<Result<Record, PartitionReadError>>, ReadError> {
         loop {
-            // Most records are at hand, and need no timer.
-            let next = match self.reader.next().now_or_never() {
-                Some(next) => Ok(next),
-                None => timeout(PATIENCE, self.reader.next()).await,
-            };
-
-            match next {
-                Ok(None) => return Ok(None),
-                Ok(Some(Ok(record))) => return Ok(Some(record)),
-                Ok(Some(Err(error))) => interruption(error).map_or(Ok(()), Err)?,
+            match timeout(PATIENCE, self.reader.next()).await {
+                Ok(next) => return Ok(next),
                 Err(_) => self.stand_still().await?,
             }
         }
@@ -363,14 +380,10 @@ impl Reading<'_> {
 }
 
 #[cold]
-fn unapplied(why: Unapplied, offset: i64) -> Interruption {
-    match why {
-        Unapplied::Disk(error) => Interruption::Disk(error),
-        Unapplied::Refused(error) => {
-            let why = format!("the record at offset {offset} is refused, because {error}");
-            Interruption::Problem(Problem::Unreadable(why))
-        }
-    }
+fn refusal(error: FormatError, offset: i64) -> Interruption {
+    Interruption::Problem(Problem::Unreadable(format!(
+        "the record at offset {offset} is refused, because {error}"
+    )))
 }
 
 /// What an error of the reader means for the restore. `None` if the reader keeps trying.

@@ -7,11 +7,12 @@ use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use kafka_troupe_proto::state::ShortBytes;
 use kafka_troupe_proto::state::disk::{Checkpoint, DiskError, RowVisitor, Rows};
 use lsm_tree::compaction::Leveled;
-use lsm_tree::config::PartitioningPolicy;
+use lsm_tree::config::{BlockSizePolicy, PartitioningPolicy, RestartIntervalPolicy};
 use lsm_tree::{AbstractTree as _, AnyTree, Cache, Config, DescriptorTable, Guard as _, SeqNo};
 use lsm_tree::{SequenceNumberCounter, Slice};
 
@@ -23,7 +24,15 @@ use crate::base::panics::message_of;
 const CURRENT_FILE: &str = "current";
 /// The files that all trees of a subscription keep open together.
 const OPEN_FILES: usize = 256;
-const TABLE_BYTES: u64 = 8 << 20;
+/// Half of the engine's defaults, because most reads want one short row of their block.
+const BLOCK_BYTES: u32 = 2 << 10;
+const ROWS_PER_RESTART: u8 = 8;
+const TABLE_BYTES: u64 = 4 << 20;
+/// A compaction merges the new checkpoints into the first level, which has up to four tables.
+const FIRST_LEVEL_BYTES: u64 = 4 * TABLE_BYTES;
+/// That is not worth it if the level is so many times as large as they are, unless there are as many of them.
+/// Each costs a read one more filter.
+const MOST_UNMERGED: usize = 16;
 /// Garbage below this size is not worth a rewrite of the whole tree.
 const TOLERATED_GARBAGE: u64 = 64 << 10;
 /// Each read sees the latest version, and holds on to it by itself. So a compaction keeps nothing for readers,
@@ -77,6 +86,8 @@ impl Engine {
         let config = Config::new(folder, sequence.clone(), SequenceNumberCounter::default())
             .use_cache(Arc::clone(&self.blocks))
             .use_descriptor_table(Some(Arc::clone(&self.descriptors)))
+            .data_block_size_policy(BlockSizePolicy::all(BLOCK_BYTES))
+            .data_block_restart_interval_policy(RestartIntervalPolicy::all(ROWS_PER_RESTART))
             .filter_block_partitioning_policy(PartitioningPolicy::all(true))
             .index_block_partitioning_policy(PartitioningPolicy::all(true));
 
@@ -85,7 +96,8 @@ impl Engine {
 
             // A row with a lower number than its predecessor would lose against that.
             sequence.set(tree.get_highest_seqno().map_or(0, |highest| highest + 1));
-            Ok(Box::new(LsmTree { tree, sequence, _lock: lock }) as Box<dyn Tree>)
+            let merged_bytes = tree.disk_space().into();
+            Ok(Box::new(LsmTree { tree, sequence, merged_bytes, _lock: lock }) as Box<dyn Tree>)
         })
     }
 }
@@ -114,6 +126,8 @@ struct LsmTree {
     tree: AnyTree,
     /// Rises with each new version of the tree.
     sequence: SequenceNumberCounter,
+    /// The size of the files after the last compaction, or at the opening.
+    merged_bytes: AtomicU64,
     _lock: File,
 }
 
@@ -124,6 +138,29 @@ impl LsmTree {
 
     fn bucket(&self, head: &[u8]) -> Result<Bucket, DiskError> {
         Bucket::from_row(self.row(head)?.as_deref().unwrap_or_default())
+    }
+
+    /// Without this, a trickle of writes would rewrite the first level at every fourth checkpoint.
+    fn is_worth_merging(&self) -> bool {
+        let merged_bytes = self.merged_bytes.load(Relaxed);
+        let new_bytes = self.tree.disk_space().saturating_sub(merged_bytes);
+
+        new_bytes * MOST_UNMERGED as u64 >= merged_bytes.min(FIRST_LEVEL_BYTES)
+            || self.tree.l0_run_count() >= MOST_UNMERGED
+    }
+
+    /// Compacts until no level is too large. Each call of the engine makes at most one step.
+    fn merge_levels(&self) -> lsm_tree::Result<()> {
+        let strategy = Arc::new(Leveled::default().with_table_target_size(TABLE_BYTES));
+
+        loop {
+            let before = self.sequence.get();
+            self.tree.compact(strategy.clone(), LATEST)?;
+
+            if self.sequence.get() == before {
+                return Ok(());
+            }
+        }
     }
 
     /// Whether about half of the files are deleted rows. Their deletions are too small to fill a level, so
@@ -183,22 +220,17 @@ impl Tree for LsmTree {
     }
 
     fn compact(&self, state_bytes: u64) -> Result<(), DiskError> {
-        let strategy = Arc::new(Leveled::default().with_table_target_size(TABLE_BYTES));
-
         guarded(|| {
             if self.is_mostly_garbage(state_bytes) {
-                return self.tree.major_compact(TABLE_BYTES, LATEST).map_err(engine_error);
+                self.tree.major_compact(TABLE_BYTES, LATEST).map_err(engine_error)?;
+            } else if self.is_worth_merging() {
+                self.merge_levels().map_err(engine_error)?;
             }
 
-            // Each call makes at most one step.
-            loop {
-                let before = self.sequence.get();
-                self.tree.compact(strategy.clone(), LATEST).map_err(engine_error)?;
-
-                if self.sequence.get() == before {
-                    return Ok(());
-                }
+            if self.tree.l0_run_count() == 0 {
+                self.merged_bytes.store(self.tree.disk_space(), Relaxed);
             }
+            Ok(())
         })
     }
 

@@ -193,6 +193,27 @@ fn deleted_entries_free_their_space_and_are_not_scanned_again() {
 }
 
 #[test]
+fn a_trickle_of_writes_seldom_rewrites_the_other_entries_and_its_files_do_not_add_up() {
+    let mut twins = Twins::new();
+    (0..100_u8).for_each(|number| twins.write(&[number], Some(Entry::new(&[0; 10_000], None))));
+    twins.checkpoint();
+
+    let tables = |twins: &Twins| files_in(&twins.folder().join("tables"));
+    let largest = |twins: &Twins| tables(twins).into_iter().max_by_key(|file| file.metadata().unwrap().len());
+    let mut rewrites = 0;
+
+    for round in 0..40 {
+        let before = largest(&twins);
+        twins.write(b"trickle", Some(Entry::new(&[round], None)));
+        twins.checkpoint();
+
+        rewrites += usize::from(largest(&twins) != before);
+        assert!(tables(&twins).len() <= 16);
+    }
+    assert_eq!(rewrites, 2);
+}
+
+#[test]
 fn no_changed_byte_and_no_missing_or_truncated_file_gives_a_wrong_row() {
     let mut twins = Twins::new();
     for round in 0..3_u8 {
