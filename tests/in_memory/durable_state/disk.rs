@@ -344,6 +344,19 @@ fn a_full_disk_keeps_its_copy_and_its_stop_until_there_is_room() {
 }
 
 #[test]
+fn a_long_restore_after_a_repair_no_longer_blames_the_disk() {
+    run_once(async |cluster| {
+        open_transaction(cluster, 0);
+        cluster.disk().set_read_only(true);
+        let member = disk_member(cluster, "a").await;
+        failure(&member, FaultKind::StateUnusable).await;
+
+        cluster.disk().set_read_only(false);
+        failure(&member, FaultKind::StateRestoring).await;
+    });
+}
+
+#[test]
 fn delivery_waits_for_a_hung_disk_within_the_limit_and_says_so_and_the_member_keeps_its_partition() {
     run_once(async |cluster| {
         let limit = 100_000;

@@ -17,7 +17,7 @@ fn without_exactly_once_the_start_names_the_alternatives() {
 
 #[test]
 fn the_start_refuses_what_could_separate_the_state_from_its_offset() {
-    run_with_state(async |cluster| {
+    run_once(async |cluster| {
         let member = || builder(cluster, "a", &[ON]);
         let usual = || Changelog::topic(CHANGELOG);
 

@@ -89,6 +89,7 @@ fn an_interrupted_restore_continues_where_it_stopped() {
         open_transaction(cluster, 0);
         commit(cluster, &["add a; add b"]).await;
         earlier.shutdown().await;
+        cluster.disk().erase();
 
         let member = keeper(cluster, "a").await;
         until_async_promptly("the restore has begun", async || {
@@ -124,6 +125,7 @@ fn a_restore_that_moves_is_no_failure_however_long_it_takes() {
         }
         commit(cluster, &["delete a; add b"]).await;
         earlier.shutdown().await;
+        cluster.disk().erase();
 
         let is_fetch = |api| api == ApiKey::Fetch.code();
         cluster.brokers().set_script(move |request| {

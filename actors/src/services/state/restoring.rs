@@ -21,7 +21,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::state::disk::DiskError;
 use kafka_troupe_proto::state::{Claimant, Continuation, Finding, Mark, judge};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::advice::{Place, Problem};
 use super::checking::{TopicFacts, Unanswered};
@@ -46,6 +46,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// If two copies of a partition fail within this time, the disk is taken to be at fault.
 const SECOND_FAILURE_WITHIN: Duration = Duration::from_secs(600);
+/// A restore that has not failed for so long is reported as one, and no longer as stopped by its disk.
+const DISK_PROBATION: Duration = Duration::from_secs(10);
 /// How often a restore looks for a resume, or for the end of a commit.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -215,13 +217,13 @@ impl Restoring<'_> {
         check_topic(&facts, input_partitions).map_err(Interruption::Problem)?;
         self.leader = facts.leader_of(&self.changelog());
 
-        // The problem may have passed, or this claim has inherited the stop of its predecessor. Whether a disk
-        // has room again shows only at the end.
-        if !self.is_disk_unwritable {
-            self.lift_stop(halts_changed);
-        }
-
-        let mut was_empty = self.catch_up(&facts).await?;
+        // The problem may have passed, or this claim has inherited the stop of its predecessor.
+        let mut was_empty = if self.is_disk_unwritable {
+            self.catch_up_on_probation(&facts, halts_changed).await?
+        } else {
+            lift_stop(self.claim, self.store.was_complete, halts_changed);
+            self.catch_up(&facts).await?
+        };
         let mut former_offset = None;
         if let Some(former_group) = self.former_group() {
             self.store.charge_or_discard();
@@ -260,7 +262,7 @@ impl Restoring<'_> {
         }
 
         self.checkpoint().await?;
-        self.lift_stop(halts_changed);
+        lift_stop(self.claim, self.store.was_complete, halts_changed);
 
         self.store.owner = Some(Owner { claim: Arc::downgrade(self.claim), input_partitions });
         self.store.committed_due = self.store.layers.first_due().map(|(due, _)| due);
@@ -268,14 +270,6 @@ impl Restoring<'_> {
         self.claim.set_changelog_lost(false);
         self.claim.state_report().restore = None;
         Ok(continuation)
-    }
-
-    fn lift_stop(&self, halts_changed: &dyn Fn()) {
-        if self.claim.is_stopped_for_state() {
-            self.claim.gate.lift(&[HaltReason::Failed]);
-            self.claim.begin_restore(self.store.was_complete);
-            halts_changed();
-        }
     }
 
     /// Reports if the changelog of the member's copy is gone. Under traffic, that aborts a transaction
@@ -585,6 +579,23 @@ impl Restoring<'_> {
         self.store.disk_failure().map_or(Ok(()), |failure| Err(Interruption::Disk(failure.clone())))
     }
 
+    /// Catches up after a full disk. The stop stays at first, or health would change with each failing attempt.
+    async fn catch_up_on_probation(
+        &mut self,
+        facts: &TopicFacts,
+        halts_changed: &dyn Fn(),
+    ) -> Result<bool, Interruption> {
+        let claim = self.claim;
+        let has_copy = self.store.was_complete;
+        let mut catching_up = Box::pin(self.catch_up(facts));
+
+        if let Ok(caught_up) = timeout(DISK_PROBATION, &mut catching_up).await {
+            return caught_up;
+        }
+        lift_stop(claim, has_copy, halts_changed);
+        catching_up.await
+    }
+
     /// Writes what the restore has read. After a full disk, the partition continues only if that succeeds.
     async fn checkpoint(&mut self) -> Result<(), Interruption> {
         if !self.is_disk_unwritable {
@@ -615,6 +626,15 @@ impl Restoring<'_> {
 
         self.report();
         self.stop(&Problem::Disk(error), halts_changed).await;
+    }
+}
+
+/// Ends a stop for the state, and reports a restore instead.
+fn lift_stop(claim: &OwnedPartition, has_copy: bool, halts_changed: &dyn Fn()) {
+    if claim.is_stopped_for_state() {
+        claim.gate.lift(&[HaltReason::Failed]);
+        claim.begin_restore(has_copy);
+        halts_changed();
     }
 }
 

@@ -103,7 +103,6 @@ impl Twins {
     }
 }
 
-/// lsm-tree 3.1.8 returns outdated rows here.
 #[test]
 fn the_engine_agrees_with_a_map_through_compactions_and_reopenings() {
     let mut random = Rng::with_seed(troupe_cluster::seed(1));
@@ -138,6 +137,26 @@ fn the_engine_agrees_with_a_map_through_compactions_and_reopenings() {
         twins.cache.load(&mut twins.layers, source, &key).unwrap();
         assert_eq!(twins.layers.get(&key, View::OfCall), entry.as_ref());
     }
+}
+
+/// lsm-tree 3.1.8 returns the old row here: it moves a new table behind an older one if the oldest leaves room.
+/// Each checkpoint has the header, so only one that needs a second table leaves such room.
+#[test]
+fn a_checkpoint_of_several_tables_hides_the_older_rows() {
+    let mut twins = Twins::new();
+    let write_uncompacted = |twins: &mut Twins, key: &[u8], value: &[u8]| {
+        twins.write(key, Some(Entry::new(value, None)));
+        let checkpoint = twins.cache.begin_checkpoint(&twins.layers, Header::default());
+        twins.tree().write(&checkpoint).unwrap();
+    };
+
+    write_uncompacted(&mut twins, b"a", b"low");
+    write_uncompacted(&mut twins, b"z", b"old");
+    (0..66).for_each(|number| twins.write(&[b'm', number], Some(Entry::new(&vec![0; 1 << 20], None))));
+    write_uncompacted(&mut twins, b"z", b"new");
+
+    assert_eq!(files_in(&twins.folder().join("tables")).len(), 4);
+    assert_eq!(twins.tree().get(b"\x01z").unwrap().as_deref(), Some(&b"\0new"[..]));
 }
 
 #[test]
