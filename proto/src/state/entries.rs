@@ -165,8 +165,8 @@ impl Entries {
         Ok(replaced)
     }
 
-    /// Removes the entries in `keys` that are not needed, in order, until they add up to `bytes`. Returns their
-    /// size, and the last one's key if they have reached `bytes`.
+    /// Removes the entries in `keys` that are not needed, in order, until they add up to `bytes`. Returns
+    /// their size, and the last one's key if they have reached `bytes`.
     pub(super) fn evict(
         &mut self,
         keys: &Range<ShortBytes>,

@@ -1,5 +1,5 @@
-//! Everything that differs between operating systems: clocks, signals, the terminal, permissions, and the names of the
-//! host and of threads.
+//! Everything that differs between operating systems: clocks, signals, the terminal, permissions, and the
+//! names of the host and of threads.
 //!
 //! Each system has one file with the same functions. A port must find a monotonic clock that also advances
 //! while the machine sleeps. With any other clock, a member would wake with a live lease beside the

@@ -36,7 +36,8 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    /// Whether the problem lies in a topic's settings or in the disk, whose repair only another attempt shows.
+    /// Whether the problem lies in a topic's settings or in the disk, whose repair only another attempt
+    /// shows.
     pub(super) fn is_rechecked(&self) -> bool {
         !matches!(self, Self::Unreadable(_) | Self::TooLarge { .. } | Self::Judged(_))
     }
@@ -112,8 +113,8 @@ impl Place<'_> {
             ),
             Problem::Disk(DiskError::Damaged(why)) => format!(
                 "a second copy in folder {folder:?} has failed: {why}; check the disk, and that nothing else \
-                 changes that folder, or pass another path to Changelog::on_disk; the changelog has the whole \
-                 state, and the partition continues by itself"
+                 changes that folder, or pass another path to Changelog::on_disk; the changelog has the \
+                 whole state, and the partition continues by itself"
             ),
             Problem::Judged(finding) => self.explain_finding(finding),
         }

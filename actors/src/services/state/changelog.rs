@@ -66,14 +66,15 @@ impl Changelog {
     /// passes. At most 20 restores fetch at once, 2 MiB each. All these sizes are estimates, so allow three
     /// times the limit.
     ///
-    /// With `on_disk`, this is the size of the caches instead. The state may be larger, also during a restore.
+    /// With `on_disk`, this is the size of the caches instead. The state may be larger, also during a
+    /// restore.
     pub fn max_bytes(mut self, bytes: usize) -> Self {
         self.max_bytes = bytes;
         self
     }
 
-    /// Keeps the state on a local disk, so that it can exceed memory, and a restart reads only the tail of the
-    /// changelog. Needs the feature `state-disk`.
+    /// Keeps the state on a local disk, so that it can exceed memory, and a restart reads only the tail of
+    /// the changelog. Needs the feature `state-disk`.
     ///
     /// The disk holds a disposable copy, and deleting that costs only time. Actors and the changelog are the
     /// same as without a disk, so members with and without one can share a group.

@@ -3,8 +3,8 @@
 //!
 //! Suppose that the changelog puts the keys `a` to `z` and then deletes most of them, and that only half fit.
 //! The first pass forgets `n` to `z` when it runs out of room, and ends with the few of `a` to `m` that
-//! remain. The second pass reads the same offsets again, and applies only the keys from `n` on. A store with a
-//! copy on disk needs only one pass.
+//! remain. The second pass reads the same offsets again, and applies only the keys from `n` on. A store with
+//! a copy on disk needs only one pass.
 
 use kafka_troupe_proto::state::disk::DiskError;
 use kafka_troupe_proto::state::format::{Change, EXPIRES, FormatError};

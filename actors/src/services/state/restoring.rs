@@ -5,12 +5,13 @@
 //!
 //! ```text
 //! check the topic ──▶ read the tail, or all ──▶ judge the mark ──▶ session
-//!        ▲                     │ the mark is a former group's       │ a problem that a second attempt confirms
-//!        ├──────────── wait until that has released the partition   │
-//!        └──────────── resumed, or repaired ◀────────────────── stopped
+//!        ▲                     │ the mark is a former group's       │ a problem that a second attempt
+//!        confirms ├──────────── wait until that has released the partition   │ └──────────── resumed, or
+//!        repaired ◀────────────────── stopped
 //! ```
 //!
-//! A copy on disk is opened first. From then on it is like a store that was parked, and passes the same checks.
+//! A copy on disk is opened first. From then on it is like a store that was parked, and passes the same
+//! checks.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -579,7 +580,8 @@ impl Restoring<'_> {
         self.store.disk_failure().map_or(Ok(()), |failure| Err(Interruption::Disk(failure.clone())))
     }
 
-    /// Catches up after a full disk. The stop stays at first, or health would change with each failing attempt.
+    /// Catches up after a full disk. The stop stays at first, or health would change with each failing
+    /// attempt.
     async fn catch_up_on_probation(
         &mut self,
         facts: &TopicFacts,

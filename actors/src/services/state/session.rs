@@ -340,8 +340,8 @@ impl Session {
         self.0.has_disk && self.0.store.borrow().as_ref().is_some_and(|store| store.is_ahead_of_disk())
     }
 
-    /// Ready when calls may begin again, or the disk has failed. Only a checkpoint wakes `task`; a commit does
-    /// not.
+    /// Ready when calls may begin again, or the disk has failed. Only a checkpoint wakes `task`; a commit
+    /// does not.
     pub(crate) fn poll_disk(&self, task: &mut Task<'_>) -> Poll<()> {
         self.review();
 

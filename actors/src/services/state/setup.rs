@@ -181,8 +181,8 @@ impl Drop for ClosingStores {
     }
 }
 
-/// Drops the stores and the copies of partitions that have moved long ago, and warns when the others come near
-/// the limit. This begins with the first assignment.
+/// Drops the stores and the copies of partitions that have moved long ago, and warns when the others come
+/// near the limit. This begins with the first assignment.
 async fn watch_stores(setup: Weak<StateSetup>) {
     let began = Instant::now();
     let mut was_nearly_full = false;

@@ -30,7 +30,8 @@ const RETURN_POLL: Duration = Duration::from_millis(2);
 /// The state of one partition.
 pub(super) struct Store {
     pub(super) layers: Layers,
-    /// With this, the layers hold only some entries, and each must be [loaded](super::caching) before its use.
+    /// With this, the layers hold only some entries, and each must be [loaded](super::caching) before its
+    /// use.
     pub(super) copy: Option<Box<DiskCopy>>,
     /// Which copy the next restore may open, while there is none.
     pub(super) reuse: Reuse,
@@ -321,8 +322,8 @@ impl LentStore {
         }
     }
 
-    /// The memory that a store with a copy may take: what the others leave, and at least an equal share. If the
-    /// limit is exceeded, this first drops the stores of partitions that have moved.
+    /// The memory that a store with a copy may take: what the others leave, and at least an equal share. If
+    /// the limit is exceeded, this first drops the stores of partitions that have moved.
     pub(super) fn allowance(&self) -> usize {
         let stores = &self.stores;
         stores.has_room(0);

@@ -105,9 +105,7 @@ impl Header {
         } else if self.cluster_id != cluster_id {
             Some("the copy on disk is of another cluster")
         } else if self.changelog_id.is_empty() {
-            Some(
-                "the copy on disk may be of an earlier changelog, because brokers before 2.8 have no topic ids",
-            )
+            Some("the copy on disk may be of another changelog, as brokers before 2.8 have no topic ids")
         } else if self.current_at > now {
             Some("the copy on disk is dated in the future, so its age is unknown")
         } else {

@@ -63,7 +63,7 @@ impl Copies {
 
         self.jobs.add(move || {
             if let Err(why) = folders.delete_older_than(age) {
-                tracing::debug!(folder = ?folders.parent, %why, "unused copies of the state were not deleted");
+                tracing::debug!(folder = ?folders.parent, %why, "unused copies were not deleted");
             }
         });
     }
@@ -138,7 +138,8 @@ impl Folders {
         let Some(tree) = self.disk.open(folder)? else { return Ok(None) };
         let Some(header) = Header::read(&*tree)? else { return Ok(None) };
 
-        // Otherwise a disk that has room for checkpoints, but not for a compaction, would gain files for ever.
+        // Otherwise a disk that has room for checkpoints, but not for a compaction, would gain files for
+        // ever.
         tree.compact(header.bytes)?;
         Ok(Some((tree, Some(header))))
     }

@@ -26,8 +26,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(300);
 /// The allowance has so many steps. Each growth by one of them is followed by an eviction.
 const EVICTION_STEPS: usize = 16;
 const MAX_PAGE_BYTES: usize = 32 << 10;
-/// By how much uncommitted writes may exceed the allowance. Under a tiny limit, each call would otherwise wait
-/// for a commit.
+/// By how much uncommitted writes may exceed the allowance. Under a tiny limit, each call would otherwise
+/// wait for a commit.
 const UNCOMMITTED_SLACK: usize = 1 << 20;
 
 /// What the partition's thread shares with that of the disk.
@@ -260,8 +260,8 @@ impl DiskCopy {
             Occasion::Milestone => has_moved || age >= IDLE_INTERVAL,
             Occasion::Routine if self.is_writing() => false,
             Occasion::Routine => {
-                // Without a commit, a checkpoint passes over the uncommitted keys again, and cleans only those
-                // whose writes were undone.
+                // Without a commit, a checkpoint passes over the uncommitted keys again, and cleans only
+                // those whose writes were undone.
                 let stuck_bytes = if has_moved || layers.is_base() { 0 } else { last.uncommitted_bytes };
                 let interval = if has_moved || dirty_bytes > 0 { CHECKPOINT_INTERVAL } else { IDLE_INTERVAL };
 

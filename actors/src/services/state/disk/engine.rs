@@ -35,8 +35,8 @@ const FIRST_LEVEL_BYTES: u64 = 4 * TABLE_BYTES;
 const MOST_UNMERGED: usize = 16;
 /// Garbage below this size is not worth a rewrite of the whole tree.
 const TOLERATED_GARBAGE: u64 = 64 << 10;
-/// Each read sees the latest version, and holds on to it by itself. So a compaction keeps nothing for readers,
-/// which lets it delete its old files at once.
+/// Each read sees the latest version, and holds on to it by itself. So a compaction keeps nothing for
+/// readers, which lets it delete its old files at once.
 const LATEST: SeqNo = SeqNo::MAX;
 
 pub(super) fn disk_error(error: io::Error) -> DiskError {

@@ -1,7 +1,7 @@
 //! Stores keys that are too long for the engine.
 //!
-//! Such a key is split into a *head*, which is the longest key that the engine takes, and a *tail*. The row of
-//! the head is a *bucket*, which has the tail and the value of each key with that head.
+//! Such a key is split into a *head*, which is the longest key that the engine takes, and a *tail*. The row
+//! of the head is a *bucket*, which has the tail and the value of each key with that head.
 
 use std::ops::{Bound, ControlFlow, Range};
 

@@ -139,8 +139,8 @@ fn the_engine_agrees_with_a_map_through_compactions_and_reopenings() {
     }
 }
 
-/// lsm-tree 3.1.8 returns the old row here: it moves a new table behind an older one if the oldest leaves room.
-/// Each checkpoint has the header, so only one that needs a second table leaves such room.
+/// lsm-tree 3.1.8 returns the old row here: it moves a new table behind an older one if the oldest leaves
+/// room. Each checkpoint has the header, so only one that needs a second table leaves such room.
 #[test]
 fn a_checkpoint_of_several_tables_hides_the_older_rows() {
     let mut twins = Twins::new();

@@ -338,8 +338,7 @@ impl TrackedPartition {
         } else if let Some(cause) = &self.cause {
             format!("the last cause: {cause}")
         } else if claim.is_ahead_of_disk() {
-            "it waits until a checkpoint of its durable state is written; check the disk of Changelog::on_disk"
-                .to_owned()
+            "it waits for a checkpoint of its durable state; check the disk of Changelog::on_disk".to_owned()
         } else if self.watch.last().is_writing {
             "its output or its transaction is not complete".to_owned()
         } else if let Some(why) = parts.recent_restart(claim) {

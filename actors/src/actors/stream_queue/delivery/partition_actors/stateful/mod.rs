@@ -185,8 +185,8 @@ impl StateDriver {
         self.host.driver.queue().do_send(HaltsChanged(vec![Arc::clone(claim)]));
     }
 
-    /// Whether the copy on disk has failed, or the input topic has more partitions than the state was restored
-    /// for, or is a fed topic that has become compacted.
+    /// Whether the copy on disk has failed, or the input topic has more partitions than the state was
+    /// restored for, or is a fed topic that has become compacted.
     fn needs_restore(&self) -> bool {
         let count = self.registry.partition_count(&self.host.claim.topic_partition.topic);
         let has_grown =
