@@ -70,8 +70,9 @@ fn fixed_combinations_pass_and_meet_every_way_group_and_supported_pair() {
         80042, 80071, 80163, 80226, 80267, 80429, 80497, 80538, 80557, 80597, 80655, 80770, 80883, 80937,
         81032, 81273, 81298, 81323,
     ];
+    let with_disk = [90043, 90158, 90189, 90228, 90291, 90629];
 
-    let high = with_all_choices.into_iter().chain(with_shared_actor).chain(with_waits);
+    let high = with_all_choices.into_iter().chain(with_shared_actor).chain(with_waits).chain(with_disk);
     let high = high.chain(with_supervised_actor_or_backpressure).map(|number| ALL_CHOICES + number);
     assert_all_meet(low.into_iter().chain(high));
 }
@@ -236,15 +237,6 @@ fn a_start_offset_after_a_panic_neither_loses_output_nor_restarts_the_retries() 
     let line = "v1 seed=120000008984 members=1 inputs= own:records/at/771/7004 own:records/at/1612/4804 \
         own:records/at/1878/9840 own:retention/at/10074/9373";
     check_story(8984, Story::Line(line), "orders-1 has nothing before 7");
-}
-
-#[test]
-fn durable_state_on_a_failing_disk_combines_with_other_choices() {
-    let seeds = (83_000..).map(|number| COMBINATION_SEEDS + ALL_CHOICES + number);
-
-    for seed in seeds.filter(|seed| choices_of(*seed).contains(&Choice::OnDisk)).take(8) {
-        check(seed);
-    }
 }
 
 #[test]
