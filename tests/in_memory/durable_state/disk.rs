@@ -155,7 +155,7 @@ fn a_copy_catches_up_with_a_member_that_had_no_disk() {
 }
 
 #[test]
-fn a_copy_that_is_older_than_the_tombstones_is_replaced_although_it_has_the_right_count() {
+fn a_copy_that_is_older_than_the_tombstones_is_replaced_at_a_restart() {
     let (log, _guard) = Log::begin();
 
     run_once(async |cluster| {

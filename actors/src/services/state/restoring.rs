@@ -5,9 +5,9 @@
 //!
 //! ```text
 //! check the topic ──▶ read the tail, or all ──▶ judge the mark ──▶ session
-//!        ▲                     │ the mark is a former group's       │ a problem that a second attempt
-//!        confirms ├──────────── wait until that has released the partition   │ └──────────── resumed, or
-//!        repaired ◀────────────────── stopped
+//!        ▲                     │ the mark is a former group's       │ a problem that a second attempt confirms
+//!        ├──────────── wait until that has released the partition   │
+//!        └──────────── resumed, or repaired ◀────────────────── stopped
 //! ```
 //!
 //! A copy on disk is opened first. From then on it is like a store that was parked, and passes the same

@@ -11,6 +11,9 @@
 //!
 //! A seal needs neither the actor nor the lease, because it only hands the work of successful calls to the
 //! claim's outbox. So the driver also seals while a call is running, and when its actor ends.
+//!
+//! With a disk, the driver waits between two calls while checkpoints are behind. If the copy fails, it ends
+//! the actor without blaming a record or a timer, and the state is restored for the next one.
 
 mod attempts;
 mod loading;
@@ -201,7 +204,7 @@ impl StateDriver {
         let is_turn_of_records = self.burst.is_some();
         ready!(self.finish_burst(callee, task));
 
-        // After a change of the topic, the next restore stops the partition.
+        // The next restore replaces a failed copy, or stops the partition after a change of the topic.
         if self.host.claim.gate.is_closed() || self.needs_restore() {
             return self.host.driver.finish_record(callee, task);
         }

@@ -1,23 +1,24 @@
-//! One actor's use of one partition's state: its calls, and the seals of their work.
+//! One actor's use of one partition's state: its calls, and the seals of their work. `on_disk` has what a
+//! session does only with a copy on disk.
+
+mod on_disk;
 
 use std::cell::{Cell, Ref, RefCell};
 use std::ops::Bound;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context as Task, Poll};
 use std::time::SystemTime;
 
 use futures_util::future::LocalBoxFuture;
 use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::progress::{Caller, Progress};
-use kafka_troupe_proto::state::disk::DiskError;
 use kafka_troupe_proto::state::{Continuation, Entry, Layers, Mark, ShortBytes, View, format};
 use kafka_troupe_proto::{Outgoing, TopicPartition};
 
 use super::changelog::Clock;
 use super::checking::RecordLimit;
-use super::disk::{DiskCopy, Occasion};
+use super::disk::Occasion;
 use super::error::describe;
 use super::former_groups::Ownership;
 use super::record_time::RecordTime;
@@ -36,8 +37,6 @@ use crate::services::admin::KafkaAdmin;
 const SEAL_BYTES: usize = 256 << 10;
 /// The output at which a seal of timers is due. It is small, because no timeout of a transaction lowers it.
 const TIMER_OUTPUT_BYTES: usize = 32 << 10;
-/// With a disk, one call may change so much, however small the caches are.
-const LEAST_CALL_LIMIT: usize = 8 << 20;
 
 /// A restored state. The driver, the [`State`] and its maps share it.
 #[derive(Clone)]
@@ -323,75 +322,6 @@ impl Session {
 
     pub(crate) fn has_entries(&self) -> bool {
         self.0.store.borrow().as_ref().is_some_and(|store| store.entries() > 0)
-    }
-}
-
-/// The copy on disk.
-impl Session {
-    /// Whether the actor must end, so that its state can be restored. No call counts from then on.
-    #[inline]
-    pub(crate) fn has_disk_failed(&self) -> bool {
-        self.0.has_disk && self.0.store.borrow().as_ref().is_some_and(|store| store.disk_failure().is_some())
-    }
-
-    /// Whether no call should begin, because what memory cannot evict exceeds its allowance.
-    #[inline]
-    pub(crate) fn is_ahead_of_disk(&self) -> bool {
-        self.0.has_disk && self.0.store.borrow().as_ref().is_some_and(|store| store.is_ahead_of_disk())
-    }
-
-    /// Ready when calls may begin again, or the disk has failed. Only a checkpoint wakes `task`; a commit
-    /// does not.
-    pub(crate) fn poll_disk(&self, task: &mut Task<'_>) -> Poll<()> {
-        self.review();
-
-        match &mut *self.0.store.borrow_mut() {
-            Some(store) => store.poll_copy(task, DiskCopy::is_behind).map(drop),
-            None => Poll::Ready(()),
-        }
-    }
-
-    /// The layers, after `load` has brought what the caller needs from the disk, if there is one.
-    #[inline]
-    fn loaded(
-        &self,
-        load: impl FnOnce(&mut LentStore) -> Result<(), DiskError>,
-    ) -> Result<Ref<'_, Layers>, StateError> {
-        if self.0.has_disk
-            && let Some(store) = &mut *self.0.store.borrow_mut()
-        {
-            load(store).map_err(|error| self.disk_error(&error))?;
-        }
-        self.layers()
-    }
-
-    /// Loads what a write needs, and counts the memory that it keeps until a checkpoint.
-    fn prepare_write(
-        &self,
-        store: &mut LentStore,
-        key: &ShortBytes,
-        entry: Option<&Entry>,
-    ) -> Result<(), StateError> {
-        let max_bytes = self.changelog().max_bytes.max(LEAST_CALL_LIMIT);
-        let call_bytes = self.0.call_bytes.get();
-
-        if call_bytes > max_bytes {
-            self.0.lack.set(Some(Lack::Room(call_bytes)));
-            return Err(StateError::Full { max_bytes: self.changelog().max_bytes });
-        }
-
-        let dirty_bytes =
-            |store: &LentStore| store.copy.as_ref().map_or(0, |copy| copy.cache().dirty_bytes());
-        let before = dirty_bytes(store);
-        store.prepare_write(key, entry).map_err(|error| self.disk_error(&error))?;
-
-        self.0.call_bytes.set(call_bytes + dirty_bytes(store) - before);
-        Ok(())
-    }
-
-    #[cold]
-    fn disk_error(&self, error: &DiskError) -> StateError {
-        StateError::Disk { folder: self.changelog().folder().unwrap_or_default(), why: error.to_string() }
     }
 }
 
