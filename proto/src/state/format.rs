@@ -51,6 +51,37 @@ pub struct Mark {
     /// records.
     #[prost(uint64, tag = "8")]
     pub entries: u64,
+    /// A random number for the member's copy of the state from which the seal was written, or 0.
+    #[prost(fixed64, tag = "9")]
+    pub writer: u64,
+    /// The writer before that one.
+    #[prost(fixed64, tag = "10")]
+    pub former_writer: u64,
+    /// The former writer's last seal in this changelog.
+    #[prost(uint64, tag = "11")]
+    pub former_seal: u64,
+}
+
+impl Mark {
+    /// Names the writer of this mark, whose state had the committed mark `last`.
+    pub fn sign(&mut self, writer: u64, last: Option<&Self>) {
+        self.writer = writer;
+
+        (self.former_writer, self.former_seal) = match last {
+            None => (0, 0),
+            Some(last) if last.writer == writer => (last.former_writer, last.former_seal),
+            Some(last) => (last.writer, last.seal),
+        };
+    }
+
+    /// Whether this mark shows that its changelog has had the mark `earlier`.
+    ///
+    /// Suppose that a member has written up to seal 9, and the brokers return to a backup that ends with seal
+    /// 5. The next writer's marks name seal 5, so the member learns that its state has lost writes.
+    pub fn continues(&self, earlier: &Self) -> bool {
+        self.writer == earlier.writer
+            || (self.former_writer == earlier.writer && self.former_seal >= earlier.seal)
+    }
 }
 
 /// The parts of an entry's key.
@@ -195,10 +226,15 @@ mod tests {
             topic_id: vec![9],
             partitions: 4,
             entries: 5,
+            ..Mark::default()
         };
         let stored = b"\x08\x01\x10\x02\x18\x03\x22\x01g\x2a\x01t\x32\x01\x09\x38\x04\x40\x05";
         assert_eq!(mark.encode_to_vec(), stored);
-        assert_eq!(parse(b"\0", Some(stored), None), Ok(Change::Mark(mark)));
+        assert_eq!(parse(b"\0", Some(stored), None), Ok(Change::Mark(mark.clone())));
+
+        let signed = Mark { writer: 6, former_writer: 7, former_seal: 1, ..mark };
+        let signature = b"\x49\x06\0\0\0\0\0\0\0\x51\x07\0\0\0\0\0\0\0\x58\x01";
+        assert_eq!(signed.encode_to_vec(), [&stored[..], signature].concat());
 
         let write = |kind, entry| Ok(Change::Write { key: Key { kind, name: b"ab", key: b"key" }, entry });
         assert_eq!(
@@ -214,6 +250,22 @@ mod tests {
             write(Kind::Timer, Some(Entry::new(b"", Some(258))))
         );
         assert_eq!(parse(b"\x02\x02abkey", None, None), write(Kind::Timer, None));
+    }
+
+    #[test]
+    fn a_mark_continues_only_the_marks_that_its_writer_or_the_one_before_has_had() {
+        let after = |last: &Mark, writer| {
+            let mut mark = Mark { seal: last.seal + 1, ..Mark::default() };
+            mark.sign(writer, Some(last));
+            mark
+        };
+        let unsigned = Mark { seal: 1, ..Mark::default() };
+        let in_backup = after(&unsigned, 7);
+        let lost = after(&in_backup, 7);
+        let regrown = after(&after(&in_backup, 8), 8);
+
+        assert!(lost.continues(&unsigned) && lost.continues(&in_backup) && regrown.continues(&in_backup));
+        assert!(!regrown.continues(&lost) && !regrown.continues(&unsigned));
     }
 
     #[test]

@@ -142,14 +142,17 @@ fn a_killed_restore_continues_at_its_last_checkpoint_and_not_at_the_end() {
 }
 
 #[test]
-fn a_copy_catches_up_with_a_member_that_had_no_disk() {
+fn a_copy_catches_up_with_members_that_had_no_disk() {
     run_once(async |cluster| {
         leave_copy(cluster).await;
-        prepare(cluster, &["delete k00; delete k39; wake late 20"]).await;
+        prepare(cluster, &["delete k00"]).await;
+        prepare(cluster, &["delete k39; wake late 20"]).await;
+        let expected = stored(cluster, 0);
 
+        forbid_full_restore(cluster);
         let member = disk_member(cluster, "a").await;
         until("the timer fires", || output(cluster) == ["late"]).await;
-        assert_eq!(counts(&member, 0).await, stored(cluster, 0));
+        assert_eq!(counts(&member, 0).await, expected);
         assert_eq!(state_status(&member, 0).await.unwrap().entries, KEYS as u64 - 1);
     });
 }
@@ -192,6 +195,31 @@ fn a_copy_does_not_outlive_its_changelog_across_a_restart() {
             assert_mentions(&failure(&member, FaultKind::StateUnusable).await, &["has lost data"]);
         });
     }
+}
+
+#[test]
+fn a_copy_loses_the_writes_that_the_brokers_backup_lacks() {
+    let (log, _guard) = Log::begin();
+
+    run_once(async |cluster| {
+        let earlier = disk_member(cluster, "earlier").await;
+        add_to_all(cluster).await;
+        let (_, backup) = cluster.brokers().range(&changelog(0)).unwrap();
+        commit(cluster, &["add k00"]).await;
+        earlier.shutdown().await;
+
+        cluster.brokers().truncate(&changelog(0), backup);
+        cluster.brokers().truncate(&orders(0), KEYS as i64);
+        cluster.brokers().store_offset("g", &orders(0), KEYS as i64);
+
+        // The changelog grows beyond the copy's position, and has as many entries as the copy.
+        prepare(cluster, &["add k01"]).await;
+        prepare(cluster, &["add k02"]).await;
+        assert!(stored(cluster, 0).starts_with("k00=1 k01=2 k02=2"));
+
+        assert_eq!(counts(&disk_member(cluster, "a").await, 0).await, stored(cluster, 0));
+    });
+    assert_mentions(&log.warnings().concat(), &["does not continue the member's copy"]);
 }
 
 #[test]

@@ -20,6 +20,7 @@ const RECORD_OVERHEAD: usize = 80;
 #[derive(Default)]
 pub(super) struct Step {
     writes: Vec<(ShortBytes, Option<Entry>)>,
+    first_mark: Option<Mark>,
     last_mark: Option<Mark>,
     /// The offset after the last record.
     end: Option<i64>,
@@ -32,13 +33,20 @@ impl Step {
         let key = record.key().unwrap_or_default();
 
         match Change::parse(record.key(), record.value(), record.header(EXPIRES))? {
-            Change::Mark(mark) => self.last_mark = Some(mark),
+            Change::Mark(mark) => {
+                self.first_mark.get_or_insert_with(|| mark.clone());
+                self.last_mark = Some(mark);
+            }
             Change::Write { entry, .. } => self.writes.push((key.into(), entry)),
         }
 
         self.end = Some(record.offset() + 1);
         self.bytes += key.len() + record.value().map_or(0, <[u8]>::len) + RECORD_OVERHEAD;
         Ok(())
+    }
+
+    pub(super) fn first_mark(&self) -> Option<&Mark> {
+        self.first_mark.as_ref()
     }
 
     /// An estimate of what the records can add to a state.

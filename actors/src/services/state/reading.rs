@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::state::Mark;
 use kafka_troupe_proto::state::disk::DiskError;
 use kafka_troupe_proto::state::format::FormatError;
 use tokio::sync::SemaphorePermit;
@@ -73,6 +74,8 @@ pub(super) struct Reading<'a> {
     reader: PartitionReader,
     pass: Pass,
     is_from_beginning: bool,
+    /// The store's mark from before this read, until the changelog's next mark has been compared with it.
+    unconfirmed_mark: Option<Mark>,
     turn: Option<Turn<'a>>,
     /// The reader's position at the last report.
     reported: Option<i64>,
@@ -138,6 +141,7 @@ impl<'a> Reading<'a> {
             reader: start_reader(setup, member, claim, store.position).await,
             pass: Pass::default(),
             is_from_beginning: store.position.is_none(),
+            unconfirmed_mark: store.mark.clone(),
             store,
             turn: None,
             reported: None,
@@ -174,6 +178,7 @@ impl<'a> Reading<'a> {
             }
 
             let (step, next) = self.gather().await?;
+            self.confirm_mark(&step)?;
             self.pass.apply(step, self.store).map_err(Interruption::Disk)?;
 
             match next {
@@ -182,6 +187,18 @@ impl<'a> Reading<'a> {
                 AfterStep::EndOfLog => return Ok(self.finish()?),
             }
         }
+    }
+
+    /// Fails if the changelog may have lost the store's last writes, and has grown beyond them again.
+    fn confirm_mark(&mut self, step: &Step) -> Result<(), Interruption> {
+        if let Some(next) = step.first_mark()
+            && let Some(own) = self.unconfirmed_mark.take()
+            && !next.continues(&own)
+        {
+            let why = "the changelog's next mark does not continue the member's copy";
+            return Err(Interruption::Outdated(why.to_owned()));
+        }
+        Ok(())
     }
 
     /// Waits for a record, and takes those that are at hand after it.

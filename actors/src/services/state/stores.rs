@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::disk::{DiskCopy, Occasion, Reuse};
 use crate::base::clock;
+use crate::base::random;
 use crate::base::sync::lock;
 use crate::data::lease::BootInstant;
 use crate::data::registry::OwnedPartition;
@@ -41,6 +42,8 @@ pub(super) struct Store {
     pub(super) position: Option<i64>,
     /// The last mark before that offset.
     pub(super) mark: Option<Mark>,
+    /// Signs the marks of this store. It is new whenever the state is discarded.
+    pub(super) writer: u64,
     /// The earliest due time in the base, once the store is restored.
     pub(super) committed_due: Option<i64>,
     /// The seals that the base lacks, oldest first. Like their writes, they outlive an actor: if it
@@ -114,6 +117,7 @@ impl Store {
             copy_failed_at: None,
             position: None,
             mark: None,
+            writer: random::unique(),
             committed_due: None,
             uncommitted: VecDeque::new(),
             lack: None,

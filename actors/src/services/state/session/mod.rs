@@ -571,6 +571,7 @@ impl Session {
         let record = || Outgoing::to(&*self.0.setup.changelog.topic).partition(self.0.partition.partition);
         let mut mark = mark_of(claim, &self.0.member, self.0.input_partitions);
         mark.entries = store.layers.successful_size().entries + store.entries_only_on_disk();
+        mark.sign(store.writer, store.mark.as_ref());
 
         self.0.member.output.seal(claim, |progress| {
             progress.seal(|sealing| {
