@@ -142,12 +142,40 @@ fn a_killed_restore_continues_at_its_last_checkpoint_and_not_at_the_end() {
 }
 
 #[test]
+fn a_restore_that_is_killed_while_it_writes_or_indexes_keeps_no_outdated_timer() {
+    for seconds in [20, 80] {
+        run_once(async |cluster| {
+            let set_timers = async |hundreds: usize| {
+                produce_for_all(cluster, |key| format!("wake {key} at {hundreds}{}", &key[1..]));
+                prepare(cluster, &[]).await;
+            };
+            set_timers(3).await;
+
+            cluster.disk().set_delay(secs(1));
+            let restoring = disk_member(cluster, "a").await;
+            sleep(secs(seconds)).await;
+            cluster.kill(&restoring).await;
+            cluster.disk().set_delay(Duration::ZERO);
+
+            set_timers(4).await;
+            let member = disk_member(cluster, "b").await;
+            commit(cluster, &["add a"]).await;
+
+            let state = state_status(&member, 0).await.unwrap();
+            assert_eq!(state.entries, KEYS as u64 + 1);
+            sleep(secs(450)).await;
+            assert_eq!(output(cluster), Vec::from_iter((0..KEYS).map(|number| format!("k{number:02}"))));
+        });
+    }
+}
+
+#[test]
 fn a_copy_catches_up_with_members_that_had_no_disk() {
     run_once(async |cluster| {
         leave_copy(cluster).await;
         prepare(cluster, &["delete k00"]).await;
         prepare(cluster, &["delete k39; wake late 20"]).await;
-        let expected = stored(cluster, 0);
+        let expected = stored(cluster, 0) + " rang-late=1";
 
         forbid_full_restore(cluster);
         let member = disk_member(cluster, "a").await;

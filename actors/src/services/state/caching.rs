@@ -12,6 +12,9 @@ use super::disk::{DiskCopy, Occasion, Opened};
 use super::stores::{Currency, LentStore, Store};
 use crate::base::clock;
 
+/// The more keys a step of a restore has, the more of them share a block of the disk.
+const BYTES_PER_STEP: usize = 4 << 20;
+
 impl LentStore {
     /// Gives an empty store a copy, and with it the position and the mark in the copy's header.
     pub(super) fn adopt(&mut self, opened: Opened, cluster_id: String) -> Result<(), DiskError> {
@@ -95,6 +98,22 @@ impl LentStore {
             self.make_room();
         }
         self.charge();
+    }
+
+    /// How much of a changelog, or of the copy, a restore handles at once.
+    pub(super) fn bytes_per_step_on_disk(&self) -> usize {
+        BYTES_PER_STEP.min(self.allowance() / 3)
+    }
+
+    /// Takes one step towards the end of the copy's import. No checkpoint may be in flight.
+    pub(super) fn end_import(&mut self) -> Result<(), DiskError> {
+        let bytes = self.bytes_per_step_on_disk();
+        let Store { layers, copy: Some(copy), .. } = &mut **self else { return Ok(()) };
+
+        if copy.end_import(layers, bytes)? {
+            self.tend_copy(Occasion::Demand);
+        }
+        Ok(())
     }
 
     /// Ready when `must_wait` is false of the copy, which only the end of a checkpoint wakes `task` for.

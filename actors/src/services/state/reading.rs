@@ -29,8 +29,6 @@ use crate::services::admin::{
 
 /// After records of this size, a restore checks its limits and lets the thread's other partitions run.
 const BYTES_PER_STEP: usize = 256 << 10;
-/// The more keys a step has, the more of them share a block of the disk.
-const BYTES_PER_STEP_ON_DISK: usize = 4 << 20;
 /// A restore that gets no record for so long reports that, and lets another have its turn.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How often a restore looks at the others while it waits for their memory.
@@ -205,7 +203,7 @@ impl<'a> Reading<'a> {
     async fn gather(&mut self) -> Result<(Step, AfterStep), ReadError> {
         let most_bytes = match self.store.copy {
             None => BYTES_PER_STEP.min(self.setup.changelog.max_bytes / 64),
-            Some(_) => BYTES_PER_STEP_ON_DISK.min(self.store.allowance() / 3),
+            Some(_) => self.store.bytes_per_step_on_disk(),
         };
         let mut step = Step::default();
         let mut next = self.wait_for_next().await?;
@@ -388,11 +386,16 @@ impl Reading<'_> {
 
     /// A restore that stands still gives up its turn and its place, so a wait for those is no standstill.
     fn note_wait(&self, why: &str) {
-        if let Some(restore) = &mut self.claim.state_report().restore {
-            restore.moved_at = Instant::now();
-            restore.obstacle = Some(why.to_owned());
-            restore.is_denied = false;
-        }
+        note_activity(self.claim, why);
+    }
+}
+
+/// Reports what a restore does while it gets no further record, and that this is no standstill.
+pub(super) fn note_activity(claim: &OwnedPartition, what: &str) {
+    if let Some(restore) = &mut claim.state_report().restore {
+        restore.moved_at = Instant::now();
+        restore.obstacle = Some(what.to_owned());
+        restore.is_denied = false;
     }
 }
 

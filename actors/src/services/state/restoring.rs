@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use actix::ArbiterHandle;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::state::disk::DiskError;
+use kafka_troupe_proto::state::disk::{Cache, DiskError};
 use kafka_troupe_proto::state::{Claimant, Continuation, Finding, Mark, judge};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -28,7 +28,7 @@ use super::advice::{Place, Problem};
 use super::checking::{TopicFacts, Unanswered};
 use super::disk::{DiskCopy, Occasion, Reuse};
 use super::former_groups::{Ownership, committed_offset};
-use super::reading::{Interruption, ReadError, Reading, WAIT_FOR_DISK};
+use super::reading::{Interruption, ReadError, Reading, WAIT_FOR_DISK, note_activity};
 use super::reporting::report_store;
 use super::restore_limits::PlaceInLine;
 use super::session::{Session, mark_of};
@@ -377,6 +377,7 @@ impl Restoring<'_> {
             self.discard("the member's copy is older than the changelog's delete.retention.ms");
         }
         self.open_copy().await?;
+        self.end_import_while(Cache::is_indexing).await?;
 
         let place = self.setup.restore_limits.join();
         let (began, first_offset) = loop {
@@ -396,6 +397,9 @@ impl Restoring<'_> {
         }
         self.store.currency = began;
         self.store.was_complete = true;
+
+        drop(place);
+        self.end_import_while(Cache::is_importing).await?;
 
         let partition = &self.claim.topic_partition;
         let entries = self.store.entries();
@@ -580,6 +584,22 @@ impl Restoring<'_> {
         self.store.disk_failure().map_or(Ok(()), |failure| Err(Interruption::Disk(failure.clone())))
     }
 
+    /// Counts and indexes the entries that a restore from the beginning has written to the copy.
+    async fn end_import_while(&mut self, is_due: fn(&Cache) -> bool) -> Result<(), Interruption> {
+        while self.store.copy.as_ref().is_some_and(|copy| is_due(copy.cache())) {
+            note_activity(self.claim, WAIT_FOR_DISK);
+            self.await_checkpoints().await?;
+
+            self.store.end_import().map_err(Interruption::Disk)?;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn await_checkpoints(&mut self) -> Result<(), Interruption> {
+        poll_fn(|task| self.store.poll_copy(task, DiskCopy::is_writing)).await.map_err(Interruption::Disk)
+    }
+
     /// Catches up after a full disk. The stop stays at first, or health would change with each failing
     /// attempt.
     async fn catch_up_on_probation(
@@ -605,8 +625,8 @@ impl Restoring<'_> {
             return Ok(());
         }
 
-        self.store.tend_copy(Occasion::Probe);
-        poll_fn(|task| self.store.poll_copy(task, DiskCopy::is_writing)).await.map_err(Interruption::Disk)
+        self.store.tend_copy(Occasion::Demand);
+        self.await_checkpoints().await
     }
 
     /// Prepares the next attempt, and stops the partition before that unless a new copy is likely to help.

@@ -21,6 +21,7 @@ use std::mem::take;
 use std::ops::{Bound, ControlFlow, Range};
 
 use super::dirty::{DirtyKeys, OnDisk};
+use super::import::{Import, Indexer};
 use super::ranges::{Ranges, after, after_prefix};
 use super::rows::{self, Change, Checkpoint, DiskError, END_OF_KEYS, FIRST_KEY, Header, Rows};
 use crate::state::entries::bytes_of;
@@ -42,8 +43,8 @@ pub enum Lookup {
     Hit,
     /// On disk, even if that lacks the key too.
     Miss,
-    /// The last load was for the same key.
-    Repeated,
+    /// Nowhere: the last load was for the same key, or an import needs none.
+    Needless,
 }
 
 /// A checkpoint that has begun, and is not known to be written.
@@ -72,6 +73,8 @@ pub struct Cache {
     last_loaded: Option<ShortBytes>,
     /// The next eviction begins at this key.
     hand: ShortBytes,
+    /// With this, `only_on_disk` can be too high, `horizon` means nothing, and the layers must not be read.
+    import: Option<Import>,
 }
 
 /// Sizes.
@@ -127,9 +130,12 @@ impl Cache {
 impl Cache {
     /// The cache of a copy with this header, for empty layers.
     pub fn open(layers: &mut Layers, source: Source<'_>, header: &Header) -> Result<Self, DiskError> {
-        let mut cache = Self { only_on_disk: header.size(), ..Self::default() };
+        let import = Import::resumed(header.stage());
+        let mut cache = Self { only_on_disk: header.size(), import, ..Self::default() };
 
-        cache.load_due_times(layers, source)?;
+        if cache.import.is_none() {
+            cache.load_due_times(layers, source)?;
+        }
         Ok(cache)
     }
 
@@ -151,7 +157,7 @@ impl Cache {
         key: &ShortBytes,
     ) -> Result<Lookup, DiskError> {
         if self.last_loaded.as_ref() == Some(key) {
-            return Ok(Lookup::Repeated);
+            return Ok(Lookup::Needless);
         }
 
         let is_known = self.knows(layers, key) || self.complete.end_after(key).is_some();
@@ -172,6 +178,11 @@ impl Cache {
         key: &ShortBytes,
         entry: Option<&Entry>,
     ) -> Result<Lookup, DiskError> {
+        if self.import.is_some() {
+            self.prepare_imported_write(layers, key, entry);
+            return Ok(Lookup::Needless);
+        }
+
         let lookup = self.load(layers, source, key)?;
         if self.horizon.as_ref().is_some_and(|(_, last_key)| last_key == key) {
             self.load_due_times(layers, source)?;
@@ -285,6 +296,61 @@ impl Cache {
     }
 }
 
+/// The [import](super::import).
+impl Cache {
+    /// The cache of an empty copy, into which a whole changelog will be restored.
+    pub fn importing() -> Self {
+        Self { import: Some(Import::InMemory), ..Self::default() }
+    }
+
+    /// Whether the import must [end](Self::end_import) before the layers are read.
+    pub fn is_importing(&self) -> bool {
+        self.import.is_some()
+    }
+
+    /// Whether it must also end before a further record is restored.
+    pub fn is_indexing(&self) -> bool {
+        matches!(self.import, Some(Import::Indexing(_) | Import::Indexed))
+    }
+
+    fn prepare_imported_write(&mut self, layers: &Layers, key: &ShortBytes, entry: Option<&Entry>) {
+        // The disk may have any key that memory lacks, so its deletion must be written too.
+        let assumed = (!self.has_all()).then(|| Entry::new(&[], None));
+        self.dirty.mark(key, entry, || layers.get(key, View::OfCall).or(assumed.as_ref()));
+    }
+
+    /// Takes one step towards the end of the import, which passes over entries of at most about `bytes`. No
+    /// checkpoint may be in flight. Returns whether one must follow.
+    pub fn end_import(
+        &mut self,
+        layers: &mut Layers,
+        source: Source<'_>,
+        bytes: usize,
+    ) -> Result<bool, DiskError> {
+        match &mut self.import {
+            None | Some(Import::InMemory) => self.import = None,
+            Some(Import::Writing) if !self.dirty.is_empty() => return Ok(true),
+            Some(Import::Writing) => self.import = Some(Import::Indexing(Indexer::new())),
+            Some(Import::Indexing(indexer)) => {
+                indexer.scan(source.rows, bytes)?;
+
+                if let Some(total) = indexer.total() {
+                    let beyond_memory = total.checked_sub(layers.size());
+                    self.only_on_disk =
+                        beyond_memory.ok_or_else(|| DiskError::invalid("count of entries"))?;
+                }
+                return Ok(indexer.needs_checkpoint());
+            }
+            Some(Import::Indexed) => {
+                self.import = None;
+                self.horizon = None;
+                self.load_due_times(layers, source)?;
+            }
+        }
+        Ok(false)
+    }
+}
+
 /// The keys between two bounds that begin with `prefix`. `from` must not be below that.
 fn keys_within(from: Bound<&ShortBytes>, to: Bound<&ShortBytes>, prefix: &[u8]) -> Range<ShortBytes> {
     let start = match from {
@@ -367,7 +433,6 @@ impl Cache {
         sorted.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
 
         let mut changes = Vec::with_capacity(sorted.len());
-        let mut checkpoint_bytes = 0;
         for (key, on_disk) in sorted {
             let entry = uncommitted.get(&key).copied().unwrap_or_else(|| layers.get(&key, View::OfCall));
             let indexed_at = match on_disk {
@@ -376,12 +441,17 @@ impl Cache {
                 OnDisk::Entry { due } => due,
             };
 
-            checkpoint_bytes += size_of::<Change>() + key.len() + entry.map_or(0, |entry| entry.value.len());
             changes.push(Change { entry: entry.cloned(), key, indexed_at });
         }
 
-        self.flights.push_back(Flight { keys, checkpoint_bytes });
-        Checkpoint::new(header, size, changes)
+        let mut checkpoint = Checkpoint::new(header, size, changes);
+        if let Some(import) = &mut self.import {
+            let (stage, unindexed) = import.begin_checkpoint();
+            checkpoint = checkpoint.of_import(stage, unindexed);
+        }
+
+        self.flights.push_back(Flight { keys, checkpoint_bytes: checkpoint.bytes() });
+        checkpoint
     }
 
     /// The oldest checkpoint in flight is written.

@@ -36,6 +36,10 @@ impl DirtyKeys {
         self.keys.contains_key(key)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&ShortBytes, OnDisk)> {
         self.keys.iter().map(|(key, dirt)| (key, dirt.on_disk))
     }

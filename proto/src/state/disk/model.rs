@@ -24,6 +24,7 @@ enum Mutation {
     WritesWithoutPreparing,
     FinishesBeforeTheWrite,
     WritesTheNewestCheckpointFirst,
+    RestoresWhileIndexing,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +43,8 @@ enum Step {
     BeginCheckpoint,
     WriteCheckpoint,
     FinishCheckpoint,
+    /// One step towards the end of an import, over so many bytes.
+    EndImport(usize),
     /// The process is killed, and the next one opens the copy.
     Crash,
 }
@@ -105,6 +108,15 @@ impl World {
 
     fn take(&mut self, step: Step, mutation: Option<Mutation>) {
         match step {
+            Step::Get(_) | Step::First(_) | Step::Write(..) if self.cache.is_importing() => {}
+            Step::Restore(..) if self.cache.is_indexing() && mutation.is_none() => {}
+            Step::EndImport(_) if self.cache.checkpoints_in_flight() > 0 => {}
+            Step::EndImport(bytes) => {
+                let (cache, layers, source) = self.parts();
+                if cache.end_import(layers, source, bytes).unwrap() {
+                    self.take(Step::BeginCheckpoint, mutation);
+                }
+            }
             Step::Get(number) => drop(self.get(&key(number), View::OfCall)),
             Step::First(number) => drop(self.first(Bound::Included(&key(number)), View::OfCall)),
             Step::Write(number, entry) => {
@@ -190,13 +202,17 @@ impl World {
     }
 
     fn crash(&mut self) {
-        let header = Header::read(&self.rows).unwrap().unwrap_or_default();
+        let header = Header::read(&self.rows).unwrap();
+        let was_importing = self.cache.is_importing();
         self.layers = Layers::default();
         self.unwritten.clear();
         self.unfinished = 0;
 
         let (cache, layers, source) = self.parts();
-        *cache = Cache::open(layers, source, &header).unwrap();
+        *cache = match header {
+            None if was_importing => Cache::importing(),
+            _ => Cache::open(layers, source, &header.unwrap_or_default()).unwrap(),
+        };
 
         self.committed = self.on_disk.clone();
         self.take_step_of_layers(&Step::Abort);
@@ -247,7 +263,22 @@ impl World {
         self.rows == fresh.rows || (self.rows == MemoryRows::default() && self.on_disk.is_empty())
     }
 
+    fn after_import(&self) -> Self {
+        let mut world = self.clone();
+
+        while world.cache.is_importing() {
+            for step in [Step::WriteCheckpoint, Step::FinishCheckpoint, Step::EndImport(1)] {
+                world.take(step, None);
+            }
+        }
+        world
+    }
+
     fn is_right(&self, keys: u8) -> bool {
+        if self.cache.is_importing() {
+            return self.after_import().is_right(keys);
+        }
+
         self.has_size_and_first_due_time()
             && self.has_exact_rows()
             && self.reads(&self.of_call, View::OfCall, keys)
@@ -260,6 +291,8 @@ const MODEL_KEYS: u8 = 3;
 
 struct Scenario {
     steps: u8,
+    /// The copy begins in an import.
+    imports: bool,
     mutation: Option<Mutation>,
 }
 
@@ -267,9 +300,10 @@ impl Model for Scenario {
     type State = World;
     type Action = Vec<Step>;
 
-    /// A copy has three entries with due times. Memory has all of them, or only the first.
+    /// A copy has three entries with due times. Memory has all of them, or at most the first.
     fn init_states(&self) -> Vec<World> {
-        let mut world = World { page_bytes: 1, steps_left: self.steps, ..World::default() };
+        let cache = if self.imports { Cache::importing() } else { Cache::default() };
+        let mut world = World { cache, page_bytes: 1, steps_left: self.steps, ..World::default() };
         for number in 0..MODEL_KEYS {
             world.take(Step::Restore(number, Some(Entry::new(&[], Some(2 * i64::from(number))))), None);
         }
@@ -282,19 +316,20 @@ impl Model for Scenario {
         vec![world, reopened]
     }
 
-    fn actions(&self, _: &World, actions: &mut Vec<Vec<Step>>) {
+    fn actions(&self, world: &World, actions: &mut Vec<Vec<Step>>) {
         use Step::*;
+        let write = if world.cache.is_importing() { Restore } else { Write };
 
         for number in 0..MODEL_KEYS {
-            let writes = [None, Some(Entry::new(&[], Some(3)))].map(|entry| Write(number, entry));
-            actions.extend(writes.map(|write| vec![write]));
+            let entries = [None, Some(Entry::new(&[], Some(3)))];
+            actions.extend(entries.map(|entry| vec![write(number, entry)]));
         }
 
         let single =
             [Get(2), First(1), Fail, Abort, Evict(usize::MAX), BeginCheckpoint, WriteCheckpoint, Crash];
         actions.extend(single.map(|step| vec![step]));
         actions.extend([vec![Succeed, Seal], vec![Succeed, Seal, CommitOldest]]);
-        actions.push(vec![WriteCheckpoint, FinishCheckpoint]);
+        actions.extend([vec![WriteCheckpoint, FinishCheckpoint], vec![EndImport(1)]]);
     }
 
     fn next_state(&self, before: &World, steps: Vec<Step>) -> Option<World> {
@@ -312,9 +347,12 @@ impl Model for Scenario {
 }
 
 fn check(steps: u8) {
-    let checker = Scenario { steps, mutation: None }.checker().spawn_bfs().join();
-    eprintln!("{} states", checker.unique_state_count());
-    checker.assert_properties();
+    // An import has fewer choices, and needs more steps to reach its end.
+    for (steps, imports) in [(steps, false), (steps + 2, true)] {
+        let checker = Scenario { steps, imports, mutation: None }.checker().spawn_bfs().join();
+        eprintln!("{} states", checker.unique_state_count());
+        checker.assert_properties();
+    }
 }
 
 #[test]
@@ -332,8 +370,14 @@ fn they_do_so_after_more_steps() {
 fn each_broken_rule_gives_a_wrong_read_or_a_wrong_copy() {
     use Mutation::*;
 
-    for mutation in [WritesWithoutPreparing, FinishesBeforeTheWrite, WritesTheNewestCheckpointFirst] {
-        let scenario = Scenario { steps: 5, mutation: Some(mutation) };
+    for mutation in [
+        WritesWithoutPreparing,
+        FinishesBeforeTheWrite,
+        WritesTheNewestCheckpointFirst,
+        RestoresWhileIndexing,
+    ] {
+        let scenario =
+            Scenario { steps: 5, imports: mutation == RestoresWhileIndexing, mutation: Some(mutation) };
         let checker =
             scenario.checker().finish_when(HasDiscoveries::AnyOf([RIGHT].into())).spawn_dfs().join();
         assert!(checker.discovery(RIGHT).is_some(), "{mutation:?}");
@@ -355,7 +399,8 @@ fn steps() -> impl Strategy<Value = Vec<Vec<Step>>> {
 
     let step = prop_oneof![
         8 => write.clone().prop_map(|(key, entry)| vec![Write(key, entry)]),
-        2 => write.prop_map(|(key, entry)| vec![Restore(key, entry)]),
+        4 => write.prop_map(|(key, entry)| vec![Restore(key, entry)]),
+        1 => (0..400_usize).prop_map(|bytes| vec![EndImport(bytes); 2]),
         2 => (0..RANDOM_KEYS).prop_map(|key| vec![Get(key)]),
         2 => (0..RANDOM_KEYS).prop_map(|key| vec![First(key)]),
         4 => (0..1_000_usize).prop_map(|bytes| vec![Evict(bytes)]),
@@ -369,8 +414,9 @@ fn steps() -> impl Strategy<Value = Vec<Vec<Step>>> {
 
 proptest! {
     #[test]
-    fn they_do_so_in_long_runs(steps in steps(), page_bytes in 0..400_usize) {
-        let mut world = World { page_bytes, ..World::default() };
+    fn they_do_so_in_long_runs(steps in steps(), page_bytes in 0..400_usize, imports: bool) {
+        let cache = if imports { Cache::importing() } else { Cache::default() };
+        let mut world = World { cache, page_bytes, ..World::default() };
 
         for (number, steps) in steps.into_iter().enumerate() {
             steps.into_iter().for_each(|step| world.take(step, None));
@@ -383,7 +429,7 @@ proptest! {
 fn a_scan_and_a_read_need_the_disk_once_until_an_eviction() {
     use super::Lookup::*;
 
-    let mut world = Scenario { steps: 0, mutation: None }.init_states().remove(1);
+    let mut world = Scenario { steps: 0, imports: false, mutation: None }.init_states().remove(1);
     let (cache, layers, source) = world.parts();
     let scan = |cache: &mut Cache, layers: &mut Layers| {
         let (from, to) = (key(5), key(9));
@@ -393,7 +439,7 @@ fn a_scan_and_a_read_need_the_disk_once_until_an_eviction() {
 
     assert_eq!([scan(cache, layers), scan(cache, layers)], [Miss, Hit]);
     let lookups = [7, 9, 9, 0].map(|number| cache.load(layers, source, &key(number)).unwrap());
-    assert_eq!(lookups, [Hit, Miss, Repeated, Hit]);
+    assert_eq!(lookups, [Hit, Miss, Needless, Hit]);
 
     cache.evict(layers, usize::MAX, 1);
     assert_eq!((cache.own_bytes(), scan(cache, layers)), (0, Miss));

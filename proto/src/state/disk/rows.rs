@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
-use prost::Message;
+use prost::{Enumeration, Message};
 
 use crate::state::{Entry, Mark, ShortBytes, Size};
 
@@ -59,10 +59,22 @@ pub trait Rows {
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), DiskError>;
 }
 
+/// Whether a copy has the index and the exact size of its entries. Only a first restore writes without them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
+#[repr(i32)]
+pub enum Stage {
+    /// It has both.
+    Whole = 0,
+    /// It has no index, and its size can be too high.
+    Unindexed = 1,
+    /// It has a part of the index, so no entry may change until it is whole.
+    Indexing = 2,
+}
+
 /// Says whose state a copy holds, and how much of it.
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
 pub struct Header {
-    /// The layout of the rows. A checkpoint sets this itself, like `entries` and `bytes`.
+    /// The layout of the rows. A checkpoint sets this itself, like `entries`, `bytes` and `stage`.
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// Empty if the brokers report none.
@@ -89,6 +101,9 @@ pub struct Header {
     /// A restore has ended once.
     #[prost(bool, tag = "9")]
     pub was_complete: bool,
+    /// A [`Stage`].
+    #[prost(enumeration = "Stage", tag = "10")]
+    pub stage: i32,
 }
 
 impl Header {
@@ -205,18 +220,38 @@ pub(super) struct Change {
     pub(super) indexed_at: Option<i64>,
 }
 
+impl Change {
+    /// An estimate of its memory.
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.key.len() + self.entry.as_ref().map_or(0, |entry| entry.value.len())
+    }
+}
+
 /// All that one atomic write changes in a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Checkpoint {
     header: Header,
     /// In the order of their keys.
     changes: Vec<Change>,
+    /// Entries that the copy has already, but not in its index. In the order of their keys.
+    unindexed: Vec<Change>,
 }
 
 impl Checkpoint {
     pub(super) fn new(header: Header, size: Size, changes: Vec<Change>) -> Self {
         let header = Header { format: FORMAT, entries: size.entries, bytes: size.bytes as u64, ..header };
-        Self { header, changes }
+        Self { header, changes, unindexed: Vec::new() }
+    }
+
+    /// Makes this a checkpoint of an import, which leaves the copy at `stage`.
+    pub(super) fn of_import(mut self, stage: Stage, unindexed: Vec<Change>) -> Self {
+        self.header.set_stage(stage);
+        Self { unindexed, ..self }
+    }
+
+    /// An estimate of its memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.changes.iter().chain(&self.unindexed).map(Change::bytes).sum()
     }
 
     /// The memory that the whole state would take. The rows of a copy without garbage take less.
@@ -255,8 +290,11 @@ impl Checkpoint {
     /// The former and the new due time of each change, in the order of the index.
     fn changes_of_index(&self) -> Vec<(i64, &Change)> {
         let mut times = Vec::new();
+        if self.header.stage() == Stage::Unindexed {
+            return times;
+        }
 
-        for change in &self.changes {
+        for change in self.changes.iter().chain(&self.unindexed) {
             let due = change.entry.as_ref().and_then(Entry::due);
             let former = change.indexed_at.filter(|former| Some(*former) != due);
             times.extend(former.into_iter().chain(due).map(|time| (time, change)));

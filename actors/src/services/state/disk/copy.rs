@@ -80,8 +80,8 @@ pub(crate) enum Occasion {
     Routine,
     /// A restore or the claim has ended, so any change is worth a checkpoint.
     Milestone,
-    /// The last copy has failed, and only a write shows whether the disk works again.
-    Probe,
+    /// An import needs it. Or the last copy has failed, and only a write shows whether the disk works again.
+    Demand,
 }
 
 /// What was true when the last checkpoint began.
@@ -132,7 +132,7 @@ impl DiskCopy {
             waker: AtomicWaker::new(),
         };
         Ok(Self {
-            cache: cache.unwrap_or_default(),
+            cache: cache.unwrap_or_else(Cache::importing),
             shared: Arc::new(shared),
             jobs,
             cluster_id,
@@ -174,9 +174,18 @@ impl DiskCopy {
         match self.shared.unless_failed(|rows| load(&mut self.cache, Source { rows, page_bytes }))? {
             Lookup::Hit => self.hits += 1,
             Lookup::Miss => self.misses += 1,
-            Lookup::Repeated => {}
+            Lookup::Needless => {}
         }
         Ok(())
+    }
+}
+
+/// The import.
+impl DiskCopy {
+    /// See [`Cache::end_import`].
+    pub(crate) fn end_import(&mut self, layers: &mut Layers, bytes: usize) -> Result<bool, DiskError> {
+        let page_bytes = page_bytes(self.allowance);
+        self.shared.unless_failed(|rows| self.cache.end_import(layers, Source { rows, page_bytes }, bytes))
     }
 }
 
@@ -256,7 +265,7 @@ impl DiskCopy {
 
         match occasion {
             _ if self.failure().is_some() => false,
-            Occasion::Probe => true,
+            Occasion::Demand => true,
             Occasion::Milestone => has_moved || age >= IDLE_INTERVAL,
             Occasion::Routine if self.is_writing() => false,
             Occasion::Routine => {

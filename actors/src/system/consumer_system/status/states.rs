@@ -17,7 +17,7 @@ const QUICK_RESTORE: Duration = Duration::from_secs(1);
 pub struct StateStatus {
     /// The topic that stores the state.
     pub changelog: String,
-    /// The values and timers, as of at most a second ago.
+    /// The values and timers, as of at most a second ago. A first restore to a disk can count some twice.
     pub entries: u64,
     /// An estimate of the memory that the state takes, which counts towards `Changelog::max_bytes`.
     pub bytes: usize,
