@@ -391,6 +391,7 @@ fn a_full_disk_keeps_its_copy_and_its_stop_until_there_is_room() {
 
         for _ in 0..100 {
             assert_kinds(&member, &[FaultKind::StateUnusable]).await;
+            assert!(state_status(&member, 0).await.unwrap().disk.unwrap().bytes > 0);
             sleep(millis(200)).await;
         }
 
@@ -455,7 +456,10 @@ fn one_call_cannot_fill_the_memory() {
         commit(cluster, &[&fill(8)]).await;
 
         produce(cluster, &[&fill(12)]);
-        assert_mentions(&failure(&member, FaultKind::RecordRetried).await, &["a single call"]);
+        assert_mentions(
+            &failure(&member, FaultKind::RecordRetried).await,
+            &["a single call", "8388608 bytes"],
+        );
         assert_eq!(committed(cluster, 0), Some(1));
     });
 }
@@ -480,6 +484,26 @@ fn a_new_owner_on_the_same_disk_does_not_wait_for_the_former_ones_lock() {
         assert_eq!(cluster.disk().folders().len(), 3);
         sleep(secs(200)).await;
         assert_eq!(cluster.disk().folders().len(), 2, "the copy of the moved partition is deleted");
+    });
+}
+
+#[test]
+fn a_full_disk_loses_the_copies_of_moved_partitions_at_once_and_keeps_the_own() {
+    run_once(async |cluster| {
+        create_topics(cluster, 2);
+        let member = disk_member(cluster, "a").await;
+        until_healthy(&member).await;
+        let _without_disk = keeper(cluster, "b").await;
+        settled(cluster, 2).await;
+        let before = cluster.disk().folders();
+
+        cluster.disk().set_full(true);
+        (0..2).for_each(|partition| produce_to(cluster, partition, &["add a"]));
+        sleep(secs(50)).await;
+        failure(&member, FaultKind::StateUnusable).await;
+
+        let kept = cluster.disk().folders();
+        assert!(before.len() == 2 && matches!(&kept[..], [one] if before.contains(one)), "{kept:?}");
     });
 }
 

@@ -92,3 +92,12 @@ pub(crate) fn create_private_folder(path: &std::path::Path) -> io::Result<()> {
 
     builder.recursive(true).create(path)
 }
+
+/// Whether the process or the system has reached its limit of open files. Windows has none that matters.
+#[cfg(feature = "state-disk")]
+pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
+    /// `ENFILE` and `EMFILE`, which are the same on Linux and macOS.
+    const CODES: [i32; 2] = [23, 24];
+
+    cfg!(unix) && error.raw_os_error().is_some_and(|code| CODES.contains(&code))
+}

@@ -108,8 +108,12 @@ impl Place<'_> {
             ),
             Problem::Disk(DiskError::Unwritable(why)) => format!(
                 "folder {folder:?} cannot be written: {why}; give this process room and the permission to \
-                 write there, or pass another path to Changelog::on_disk; the changelog has the whole state, \
-                 and the partition continues by itself"
+                 write there and in all subfolders, or pass another path to Changelog::on_disk; the \
+                 changelog has the whole state, and the partition continues by itself"
+            ),
+            Problem::Disk(DiskError::Exhausted(why)) => format!(
+                "the copy in folder {folder:?} cannot be used: {why}; raise that limit of this process, such \
+                 as with ulimit -n; the copy is kept, and the partition continues by itself"
             ),
             Problem::Disk(DiskError::Damaged(why)) => format!(
                 "a second copy in folder {folder:?} has failed: {why}; check the disk, and that nothing else \

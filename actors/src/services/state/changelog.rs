@@ -86,8 +86,9 @@ impl Changelog {
     /// - A *checkpoint* writes the committed changes: when they fill half of the partition's cache, every
     ///   30 s, and when the partition is revoked. If checkpoints fall behind, delivery waits.
     /// - Uncommitted writes stay in memory. So one call may change at most `max_bytes`, or 8 MiB if that is
-    ///   more, and delivery waits for the commit of a transaction that has filled the cache.
-    /// - The copy of a partition that has moved is deleted after ten minutes.
+    ///   more. Such a call can take the process to four times that. Delivery waits for the commit of a
+    ///   transaction that has filled the cache.
+    /// - The copy of a partition that has moved is deleted after ten minutes, or when the disk is full.
     ///
     /// In the testkit, the disk is in memory. It belongs to the `TestCluster`, and survives a kill.
     #[cfg(feature = "state-disk")]

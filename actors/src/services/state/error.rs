@@ -30,8 +30,7 @@ pub enum StateError {
     /// The write would exceed [`Changelog::max_bytes`](super::Changelog::max_bytes). Its record is retried,
     /// whatever the failure policy says, until you raise the limit or add members. Without record time, the
     /// partition's timers and expiries wait for that record, and so make no room. If the handler panics
-    /// instead of returning this error, the partition stops. With a disk, only the writes of one call can
-    /// exceed the limit.
+    /// instead of returning this error, the partition stops.
     #[error(
         "the member's durable state has reached its limit of {max_bytes} bytes; raise Changelog::max_bytes, \
          or add members"
@@ -40,6 +39,17 @@ pub enum StateError {
     Full {
         /// The limit.
         max_bytes: usize,
+    },
+    /// With `Changelog::on_disk`: the running call has changed more entries than memory may hold until they
+    /// are committed. Its record is retried, as for [`Full`](Self::Full).
+    #[error(
+        "a single call has changed more than {limit} bytes of durable state; let it change less, or raise \
+         Changelog::max_bytes above that"
+    )]
+    #[non_exhaustive]
+    CallTooLarge {
+        /// `Changelog::max_bytes`, or 8 MiB if that is more.
+        limit: usize,
     },
     /// The key and its value do not fit one record, because they exceed the changelog's `max.message.bytes`
     /// or `troupe.output.record.max.bytes`. If the failure policy stops the partition for this, it continues

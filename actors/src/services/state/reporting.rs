@@ -3,9 +3,10 @@
 use kafka_troupe_proto::state::format::Key;
 
 use super::Changelog;
+use super::disk::Reuse;
 use super::stores::Store;
 use super::timer::is_value;
-use crate::data::registry::{CommittedTimers, NextTimer, OwnedPartition, StateReport};
+use crate::data::registry::{CommittedTimers, DiskReport, NextTimer, OwnedPartition, StateReport};
 
 /// Updates the claim's report. `committed_seal` is the claim's last seal that the store's base has.
 pub(super) fn report_store(
@@ -33,8 +34,10 @@ pub(super) fn report_size(report: &mut StateReport, store: &Store) {
     report.entries = store.entries();
     report.bytes = store.bytes();
 
-    // Between two copies, the partition still has a disk.
+    // Between two copies, the partition still has a disk. A copy that has filled that is closed, but kept.
     if let Some(disk) = &mut report.disk {
-        *disk = store.copy.as_ref().map(|copy| copy.report()).unwrap_or_default();
+        let bytes = if store.reuse == Reuse::Newest { disk.bytes } else { 0 };
+        *disk =
+            store.copy.as_ref().map_or(DiskReport { bytes, ..DiskReport::default() }, |copy| copy.report());
     }
 }

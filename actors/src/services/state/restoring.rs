@@ -629,6 +629,16 @@ impl Restoring<'_> {
         self.await_checkpoints().await
     }
 
+    /// Makes room on the disk.
+    fn delete_moved_copies(&self) {
+        let StateSetup { stores, copies, .. } = self.setup;
+        stores.drop_moved(Duration::ZERO);
+
+        if let Some(copies) = copies.get() {
+            copies.delete_unused(Duration::ZERO, stores.lent_partitions());
+        }
+    }
+
     /// Prepares the next attempt, and stops the partition before that unless a new copy is likely to help.
     async fn close_failed_copy(&mut self, error: DiskError, halts_changed: &dyn Fn()) {
         if let DiskError::Damaged(why) = &error {
@@ -644,6 +654,10 @@ impl Restoring<'_> {
             let reuse = if self.store.copy.is_some() { Reuse::Newest } else { self.store.reuse };
             self.store.reset(reuse);
             self.is_disk_unwritable = true;
+        }
+
+        if let DiskError::Unwritable(_) = error {
+            self.delete_moved_copies();
         }
 
         self.report();

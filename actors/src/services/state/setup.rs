@@ -190,12 +190,12 @@ async fn watch_stores(setup: Weak<StateSetup>) {
     loop {
         sleep(SWEEP_INTERVAL).await;
         let Some(setup) = setup.upgrade() else { return };
-        setup.stores.drop_expired();
+        setup.stores.drop_moved(KEPT_FOR);
 
         if let Some(copies) = setup.copies.get() {
             // After a long downtime all copies are old, and their partitions may arrive one by one.
             if began.elapsed() >= KEPT_FOR {
-                copies.delete_unused(KEPT_FOR);
+                copies.delete_unused(KEPT_FOR, setup.stores.lent_partitions());
             }
             continue;
         }

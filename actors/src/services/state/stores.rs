@@ -225,6 +225,10 @@ impl Stores {
         !lock(&self.shelf).lent.is_empty()
     }
 
+    pub(super) fn lent_partitions(&self) -> BTreeSet<i32> {
+        lock(&self.shelf).lent.clone()
+    }
+
     /// The bytes that count towards the limit, without the stores of partitions that have moved.
     pub(super) fn needed_bytes(&self) -> usize {
         let shelf = lock(&self.shelf);
@@ -287,12 +291,11 @@ impl Stores {
         shelf.parked.clear();
     }
 
-    /// Drops the stores that have been parked for too long.
-    pub(super) fn drop_expired(&self) {
+    /// Drops the stores of partitions that have moved at least so long ago.
+    pub(super) fn drop_moved(&self, age: Duration) {
         loop {
             let mut shelf = lock(&self.shelf);
-            let is_expired =
-                |parked: &Parked| parked.since.elapsed() >= KEPT_FOR && !parked.store.is_needed();
+            let is_expired = |parked: &Parked| parked.since.elapsed() >= age && !parked.store.is_needed();
             let Some((&partition, _)) = shelf.parked.iter().find(|(_, parked)| is_expired(parked)) else {
                 return;
             };

@@ -34,6 +34,9 @@ pub enum DiskError {
     /// The disk is full, or the folder does not allow writes. A new copy would fail too.
     #[error("{0}")]
     Unwritable(String),
+    /// The process lacks open files or memory, which is no fault of the copy.
+    #[error("{0}")]
+    Exhausted(String),
     /// Files are missing or damaged, or the engine has failed in another way.
     #[error("{0}")]
     Damaged(String),

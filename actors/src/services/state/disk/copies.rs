@@ -4,6 +4,7 @@
 //! folder of a running member, and with it the lock. If another member then created that folder again, both
 //! would write their files into it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -57,12 +58,13 @@ impl Copies {
         opened.map(|(tree, header)| Opened { tree, header, jobs: self.jobs.clone() })
     }
 
-    /// Deletes the copies that are not locked, and have not been written for so long.
-    pub(crate) fn delete_unused(&self, age: Duration) {
+    /// Deletes the copies that are not locked, and have not been written for so long. Those of the `owned`
+    /// partitions stay, because a full disk closes and unlocks them.
+    pub(crate) fn delete_unused(&self, age: Duration, owned: BTreeSet<i32>) {
         let folders = Arc::clone(&self.folders);
 
         self.jobs.add(move || {
-            if let Err(why) = folders.delete_older_than(age) {
+            if let Err(why) = folders.delete_older_than(age, &owned) {
                 tracing::debug!(folder = ?folders.parent, %why, "unused copies were not deleted");
             }
         });
@@ -144,12 +146,13 @@ impl Folders {
         Ok(Some((tree, Some(header))))
     }
 
-    fn delete_older_than(&self, age: Duration) -> Result<(), DiskError> {
+    fn delete_older_than(&self, age: Duration, owned: &BTreeSet<i32>) -> Result<(), DiskError> {
         let is_old = |folder: &Folder| match clock::now().duration_since(folder.written) {
             Ok(past) => past >= age,
             Err(future) => future.duration() >= age,
         };
 
-        self.list()?.into_iter().filter(is_old).try_for_each(|folder| self.disk.delete(&folder.path))
+        let unowned = self.list()?.into_iter().filter(|folder| !owned.contains(&folder.partition));
+        unowned.filter(is_old).try_for_each(|folder| self.disk.delete(&folder.path))
     }
 }

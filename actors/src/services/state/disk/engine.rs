@@ -2,6 +2,8 @@
 //!
 //! The tree has no memtable and no journal: each checkpoint is ingested as sorted files.
 
+use std::collections::HashSet;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,12 +15,14 @@ use kafka_troupe_proto::state::ShortBytes;
 use kafka_troupe_proto::state::disk::{Checkpoint, DiskError, RowVisitor, Rows};
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::{BlockSizePolicy, PartitioningPolicy, RestartIntervalPolicy};
+use lsm_tree::file::TABLES_FOLDER;
 use lsm_tree::{AbstractTree as _, AnyTree, Cache, Config, DescriptorTable, Guard as _, SeqNo};
 use lsm_tree::{SequenceNumberCounter, Slice};
 
 use super::long_keys::{self, Bucket, BucketWriter, HEAD_BYTES};
 use super::port::Tree;
 use crate::base::panics::message_of;
+use crate::base::platform;
 
 /// Names the file of the tree's present version, and has its checksum.
 const CURRENT_FILE: &str = "current";
@@ -45,6 +49,9 @@ pub(super) fn disk_error(error: io::Error) -> DiskError {
     match error.kind() {
         StorageFull | QuotaExceeded | FileTooLarge | ReadOnlyFilesystem | PermissionDenied
         | NotADirectory => DiskError::Unwritable(error.to_string()),
+        kind if kind == OutOfMemory || platform::is_out_of_files(&error) => {
+            DiskError::Exhausted(error.to_string())
+        }
         _ => DiskError::Damaged(error.to_string()),
     }
 }
@@ -93,6 +100,7 @@ impl Engine {
 
         guarded(|| {
             let tree = config.open().map_err(engine_error)?;
+            check_table_names(&tree)?;
 
             // A row with a lower number than its predecessor would lose against that.
             sequence.set(tree.get_highest_seqno().map_or(0, |highest| highest + 1));
@@ -122,6 +130,15 @@ fn check_version_file(folder: &Path) -> Result<(), DiskError> {
     }
 }
 
+/// The engine takes a table's age from its file's name. With two names swapped, the older rows would win.
+fn check_table_names(tree: &AnyTree) -> Result<(), DiskError> {
+    if tree.current_version().iter_tables().all(|table| table.path.ends_with(table.id().to_string())) {
+        Ok(())
+    } else {
+        Err(DiskError::Damaged("a file has the name of another".to_owned()))
+    }
+}
+
 struct LsmTree {
     tree: AnyTree,
     /// Rises with each new version of the tree.
@@ -138,6 +155,32 @@ impl LsmTree {
 
     fn bucket(&self, head: &[u8]) -> Result<Bucket, DiskError> {
         Bucket::from_row(self.row(head)?.as_deref().unwrap_or_default())
+    }
+
+    /// Runs a write or a compaction. If that fills the disk, its files are deleted, which the engine would do
+    /// only at the next opening. Other partitions can then continue.
+    fn write_files(&self, work: impl FnOnce() -> Result<(), DiskError>) -> Result<(), DiskError> {
+        let written = guarded(work);
+
+        if let Err(DiskError::Unwritable(_)) = written {
+            // The error of the write is the one to report.
+            let _ = self.delete_unlisted_tables();
+        }
+        written
+    }
+
+    fn delete_unlisted_tables(&self) -> io::Result<()> {
+        let version = self.tree.current_version();
+        let listed =
+            HashSet::<OsString>::from_iter(version.iter_tables().map(|table| table.id().to_string().into()));
+
+        for file in fs::read_dir(self.tree.tree_config().path.join(TABLES_FOLDER))? {
+            let file = file?;
+            if !listed.contains(&file.file_name()) {
+                fs::remove_file(file.path())?;
+            }
+        }
+        Ok(())
     }
 
     /// Without this, a trickle of writes would rewrite the first level at every fourth checkpoint.
@@ -201,7 +244,7 @@ impl Rows for LsmTree {
 
 impl Tree for LsmTree {
     fn write(&self, checkpoint: &Checkpoint) -> Result<(), DiskError> {
-        guarded(|| {
+        self.write_files(|| {
             let mut ingestion = self.tree.ingestion().map_err(engine_error)?;
             let mut ingest = |key: &[u8], value: Option<&[u8]>| {
                 let written = match value {
@@ -220,7 +263,7 @@ impl Tree for LsmTree {
     }
 
     fn compact(&self, state_bytes: u64) -> Result<(), DiskError> {
-        guarded(|| {
+        self.write_files(|| {
             if self.is_mostly_garbage(state_bytes) {
                 self.tree.major_compact(TABLE_BYTES, LATEST).map_err(engine_error)?;
             } else if self.is_worth_merging() {

@@ -61,7 +61,10 @@ fn list(parent: &Path) -> io::Result<Vec<Listed>> {
 }
 
 fn create(folder: &Path) -> io::Result<File> {
-    platform::create_private_folder(folder)?;
+    platform::create_private_folder(folder).map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => io::Error::new(ErrorKind::NotADirectory, "its path has a broken link"),
+        _ => error,
+    })?;
     lock(folder)?.ok_or_else(|| io::Error::other("another process has taken the new folder"))
 }
 

@@ -1,6 +1,6 @@
 //! The real engine in real folders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::{Bound, ControlFlow};
 use std::path::{Path, PathBuf};
@@ -280,6 +280,59 @@ fn no_changed_byte_and_no_missing_or_truncated_file_gives_a_wrong_row() {
 }
 
 #[test]
+fn tables_with_swapped_names_are_refused() {
+    let mut twins = Twins::new();
+    for round in 0..2 {
+        twins.write(b"changed", Some(Entry::new(&[round], None)));
+        let checkpoint = twins.cache.begin_checkpoint(&twins.layers, Header::default());
+        twins.tree().write(&checkpoint).unwrap();
+    }
+    twins.tree = None;
+
+    let [one, other] = &files_in(&twins.folder().join("tables"))[..] else { panic!("two tables") };
+    let spare = twins.parent.path().join("spare");
+    for (from, to) in [(one, &spare), (other, one), (&spare, other)] {
+        fs::rename(from, to).unwrap();
+    }
+
+    assert!(matches!(twins.open(), Err(DiskError::Damaged(_))));
+}
+
+#[test]
+#[cfg(unix)]
+fn a_lack_of_open_files_or_memory_is_no_damage() {
+    let error_of = |code| super::engine::disk_error(std::io::Error::from_raw_os_error(code));
+
+    for (name, code) in [("ENOMEM", 12), ("ENFILE", 23), ("EMFILE", 24)] {
+        assert!(matches!(error_of(code), DiskError::Exhausted(_)), "{name}");
+    }
+    assert!(matches!(error_of(5), DiskError::Damaged(_)), "EIO");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_write_that_fills_the_disk_leaves_no_file() {
+    let mut twins = Twins::new();
+    twins.write(b"kept", Some(Entry::new(b"1", None)));
+    twins.checkpoint();
+    let tables = twins.folder().join("tables");
+    let before = files_in(&tables);
+
+    // The next checkpoint writes its table, and finds no room for the next version's list of tables.
+    let versions = (0..10).map(|number| twins.folder().join(format!("v{number}")));
+    for version in versions.filter(|version| !version.exists()) {
+        std::os::unix::fs::symlink("/dev/full", version).unwrap();
+    }
+    twins.write(b"refused", Some(Entry::new(b"2", None)));
+    let checkpoint = twins.cache.begin_checkpoint(&twins.layers, Header::default());
+    assert!(matches!(twins.tree().write(&checkpoint), Err(DiskError::Unwritable(_))));
+    assert_eq!(files_in(&tables), before);
+
+    twins.reopen();
+    twins.assert_equal();
+}
+
+#[test]
 fn a_deleted_folder_fails_the_next_checkpoint_and_is_not_created_again() {
     let mut twins = Twins::new();
     fs::remove_dir_all(twins.folder()).unwrap();
@@ -336,7 +389,7 @@ async fn a_locked_copy_is_neither_opened_nor_deleted_and_other_files_are_never_t
     let foreign = ["0-backup", "lost+found", "7"];
     foreign.iter().for_each(|name| fs::create_dir(folder.join(name)).unwrap());
     drop(second);
-    copies.delete_unused(Duration::ZERO);
+    copies.delete_unused(Duration::ZERO, BTreeSet::new());
     let _other = copies.open(1, Reuse::Newest).await.unwrap();
     assert_eq!(names_in(&folder).len(), 2 + foreign.len());
 
@@ -353,9 +406,20 @@ async fn a_locked_copy_is_neither_opened_nor_deleted_and_other_files_are_never_t
 }
 
 #[actix::test]
-async fn a_path_that_is_a_file_cannot_be_written() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let opened = copies_in(&file.path().join("state")).open(0, Reuse::Newest).await;
+async fn a_path_that_is_a_file_or_a_broken_link_cannot_be_written() {
+    let parent = tempdir().unwrap();
+    let paths = [
+        "file",
+        #[cfg(unix)]
+        "link",
+    ]
+    .map(|name| parent.path().join(name));
+    fs::write(&paths[0], "").unwrap();
+    #[cfg(unix)]
+    std::os::unix::fs::symlink("nowhere", &paths[1]).unwrap();
 
-    assert!(matches!(opened, Err(DiskError::Unwritable(_))));
+    for path in paths {
+        let opened = copies_in(&path.join("state")).open(0, Reuse::Newest).await;
+        assert!(matches!(opened, Err(DiskError::Unwritable(_))), "{path:?}");
+    }
 }

@@ -498,13 +498,11 @@ impl Session {
     #[cold]
     pub(crate) fn lack_of_room(&self) -> Option<String> {
         let Some(Lack::Room(_)) = self.0.lack.get() else { return None };
-        let full = StateError::Full { max_bytes: self.changelog().max_bytes };
-
         if self.0.has_disk {
-            return Some(format!(
-                "{full}; with a disk, only a single call can need that much, so let it change less"
-            ));
+            return Some(StateError::CallTooLarge { limit: self.call_limit() }.to_string());
         }
+
+        let full = StateError::Full { max_bytes: self.changelog().max_bytes };
         if self.0.setup.fed_topic.is_some() {
             return Some(format!("{full}; a join needs room for its longest backlog or stopped source"));
         }

@@ -60,12 +60,12 @@ impl Session {
         key: &ShortBytes,
         entry: Option<&Entry>,
     ) -> Result<(), StateError> {
-        let max_bytes = self.changelog().max_bytes.max(LEAST_CALL_LIMIT);
+        let limit = self.call_limit();
         let call_bytes = self.0.call_bytes.get();
 
-        if call_bytes > max_bytes {
+        if call_bytes > limit {
             self.0.lack.set(Some(Lack::Room(call_bytes)));
-            return Err(StateError::Full { max_bytes: self.changelog().max_bytes });
+            return Err(StateError::CallTooLarge { limit });
         }
 
         let dirty_bytes =
@@ -75,6 +75,10 @@ impl Session {
 
         self.0.call_bytes.set(call_bytes + dirty_bytes(store) - before);
         Ok(())
+    }
+
+    pub(super) fn call_limit(&self) -> usize {
+        self.changelog().max_bytes.max(LEAST_CALL_LIMIT)
     }
 
     #[cold]
