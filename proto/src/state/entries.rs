@@ -49,12 +49,6 @@ impl Size {
     pub(super) fn of(key: &[u8], entry: Option<&Entry>) -> Self {
         Self { entries: u64::from(entry.is_some()), bytes: bytes_of(key, entry) }
     }
-
-    /// `None` if `other` has more entries or more bytes.
-    pub(super) fn checked_sub(self, other: Self) -> Option<Self> {
-        let entries = self.entries.checked_sub(other.entries)?;
-        Some(Self { entries, bytes: self.bytes.checked_sub(other.bytes)? })
-    }
 }
 
 impl Add for Size {

@@ -52,10 +52,20 @@ impl LentStore {
         self.load_with(|cache, layers, source| cache.load_first(layers, source, bounds, prefix, view))
     }
 
-    /// Must directly precede each write to the layers, and each restored record.
+    /// Must directly precede each write to the layers.
     #[inline]
     pub(super) fn prepare_write(&mut self, key: &ShortBytes, entry: Option<&Entry>) -> Result<(), DiskError> {
         self.load_with(|cache, layers, source| cache.prepare_write(layers, source, key, entry))
+    }
+
+    /// Applies a record of the changelog, also without a copy.
+    #[inline]
+    pub(super) fn restore(&mut self, key: ShortBytes, entry: Option<Entry>) -> Result<(), DiskError> {
+        if self.copy.is_none() {
+            self.layers.restore(&key, entry);
+            return Ok(());
+        }
+        self.load_with(|cache, layers, source| cache.restore(layers, source, key, entry))
     }
 
     #[inline]

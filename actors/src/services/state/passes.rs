@@ -84,8 +84,7 @@ impl Pass {
 
         for (key, entry) in step.writes {
             if !store.is_partial || self.covers(&key) {
-                store.prepare_write(&key, entry.as_ref())?;
-                store.layers.restore(&key, entry);
+                store.restore(key, entry)?;
             }
         }
 

@@ -170,7 +170,7 @@ impl Store {
             was_complete: self.was_complete,
             ..Header::default()
         };
-        copy.begin_checkpoint(&self.layers, header);
+        copy.begin_checkpoint(&mut self.layers, header);
     }
 
     /// Whether a claim needs the store for its next actor.

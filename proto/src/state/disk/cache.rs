@@ -73,7 +73,7 @@ pub struct Cache {
     last_loaded: Option<ShortBytes>,
     /// The next eviction begins at this key.
     hand: ShortBytes,
-    /// With this, `only_on_disk` can be too high, `horizon` means nothing, and the layers must not be read.
+    /// With this, `only_on_disk` can be too high, and the layers must not be read.
     import: Option<Import>,
 }
 
@@ -89,13 +89,18 @@ impl Cache {
     #[inline]
     pub fn own_bytes(&self) -> usize {
         let of_flights = self.flights.iter().map(|flight| flight.keys.own_bytes() + flight.checkpoint_bytes);
-        self.dirty.own_bytes() + self.complete.bytes() + of_flights.sum::<usize>()
+        self.dirty.own_bytes() + self.imported_bytes() + self.complete.bytes() + of_flights.sum::<usize>()
     }
 
     /// The memory that only a further checkpoint can free.
     #[inline]
     pub fn dirty_bytes(&self) -> usize {
-        self.dirty.pinned_bytes()
+        self.dirty.pinned_bytes() + self.imported_bytes()
+    }
+
+    #[inline]
+    fn imported_bytes(&self) -> usize {
+        self.import.as_ref().map_or(0, Import::bytes)
     }
 
     /// The memory that no eviction can free now.
@@ -169,7 +174,7 @@ impl Cache {
         Ok(if is_known { Lookup::Hit } else { Lookup::Miss })
     }
 
-    /// Lets the layers write or restore `entry` under `key`. No eviction may come between.
+    /// Lets the layers write `entry` under `key`. No eviction may come between.
     #[inline]
     pub fn prepare_write(
         &mut self,
@@ -178,11 +183,6 @@ impl Cache {
         key: &ShortBytes,
         entry: Option<&Entry>,
     ) -> Result<Lookup, DiskError> {
-        if self.import.is_some() {
-            self.prepare_imported_write(layers, key, entry);
-            return Ok(Lookup::Needless);
-        }
-
         let lookup = self.load(layers, source, key)?;
         if self.horizon.as_ref().is_some_and(|(_, last_key)| last_key == key) {
             self.load_due_times(layers, source)?;
@@ -313,10 +313,24 @@ impl Cache {
         matches!(self.import, Some(Import::Indexing(_) | Import::Indexed))
     }
 
-    fn prepare_imported_write(&mut self, layers: &Layers, key: &ShortBytes, entry: Option<&Entry>) {
-        // The disk may have any key that memory lacks, so its deletion must be written too.
-        let assumed = (!self.has_all()).then(|| Entry::new(&[], None));
-        self.dirty.mark(key, entry, || layers.get(key, View::OfCall).or(assumed.as_ref()));
+    /// Applies a record of the changelog to the base of the layers.
+    #[inline]
+    pub fn restore(
+        &mut self,
+        layers: &mut Layers,
+        source: Source<'_>,
+        key: ShortBytes,
+        entry: Option<Entry>,
+    ) -> Result<Lookup, DiskError> {
+        let Some(Import::Writing(gathered)) = &mut self.import else {
+            let lookup = self.prepare_write(layers, source, &key, entry.as_ref())?;
+            layers.restore(&key, entry);
+            return Ok(lookup);
+        };
+
+        self.only_on_disk = self.only_on_disk + Size::of(&key, entry.as_ref());
+        gathered.add(key, entry);
+        Ok(Lookup::Needless)
     }
 
     /// Takes one step towards the end of the import, which passes over entries of at most about `bytes`. No
@@ -329,21 +343,15 @@ impl Cache {
     ) -> Result<bool, DiskError> {
         match &mut self.import {
             None | Some(Import::InMemory) => self.import = None,
-            Some(Import::Writing) if !self.dirty.is_empty() => return Ok(true),
-            Some(Import::Writing) => self.import = Some(Import::Indexing(Indexer::new())),
+            Some(Import::Writing(gathered)) if !gathered.is_empty() => return Ok(true),
+            Some(Import::Writing(_)) => self.import = Some(Import::Indexing(Indexer::new())),
             Some(Import::Indexing(indexer)) => {
                 indexer.scan(source.rows, bytes)?;
-
-                if let Some(total) = indexer.total() {
-                    let beyond_memory = total.checked_sub(layers.size());
-                    self.only_on_disk =
-                        beyond_memory.ok_or_else(|| DiskError::invalid("count of entries"))?;
-                }
+                self.only_on_disk = indexer.total().unwrap_or(self.only_on_disk);
                 return Ok(indexer.needs_checkpoint());
             }
             Some(Import::Indexed) => {
-                self.import = None;
-                self.horizon = None;
+                *self = Self { only_on_disk: self.only_on_disk, ..Self::default() };
                 self.load_due_times(layers, source)?;
             }
         }
@@ -417,8 +425,8 @@ impl Cache {
     /// Collects the committed entry of each dirty key. `header` must describe the base of the layers.
     ///
     /// Checkpoints must be written in their order, and none after one that has failed.
-    pub fn begin_checkpoint(&mut self, layers: &Layers, header: Header) -> Checkpoint {
-        let keys = take(&mut self.dirty);
+    pub fn begin_checkpoint(&mut self, layers: &mut Layers, header: Header) -> Checkpoint {
+        let mut keys = take(&mut self.dirty);
         let uncommitted = layers.base_of_uncommitted();
 
         let mut size = layers.size() + self.only_on_disk;
@@ -446,8 +454,13 @@ impl Cache {
 
         let mut checkpoint = Checkpoint::new(header, size, changes);
         if let Some(import) = &mut self.import {
-            let (stage, unindexed) = import.begin_checkpoint();
-            checkpoint = checkpoint.of_import(stage, unindexed);
+            let (stage, imported) = import.begin_checkpoint();
+            checkpoint = checkpoint.of_import(stage, imported);
+
+            // The import's further writes pass the layers by, and nothing is loaded until its end.
+            self.only_on_disk = size;
+            *layers = Layers::default();
+            keys = DirtyKeys::default();
         }
 
         self.flights.push_back(Flight { keys, checkpoint_bytes: checkpoint.bytes() });

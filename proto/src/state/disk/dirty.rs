@@ -1,6 +1,6 @@
 //! The keys that have been written since a checkpoint began.
 
-use std::collections::HashMap;
+use foldhash::HashMap;
 
 use crate::state::entries::bytes_of;
 use crate::state::{Entry, ShortBytes};
@@ -34,10 +34,6 @@ impl DirtyKeys {
     #[inline]
     pub(super) fn contains(&self, key: &ShortBytes) -> bool {
         self.keys.contains_key(key)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.keys.is_empty()
     }
 
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&ShortBytes, OnDisk)> {

@@ -1,25 +1,26 @@
 //! The first restore into a copy, which writes its entries without reading the disk.
 //!
 //! An ordinary write first loads its key, because the count of entries and the index depend on what it
-//! replaces. An *import* skips that, so its count can be too high, and its checkpoints have no index. At its
-//! end, one scan of the copy counts the entries and writes the index.
+//! replaces. From its first checkpoint on, an *import* only gathers its writes for the next one, and leaves
+//! the layers empty. So its count can be too high, and its checkpoints have no index. At its end, one scan of
+//! the copy counts the entries and writes the index.
 //!
 //! No entry may change during that scan. So a copy whose scan was interrupted repeats it, before it reads any
 //! further record.
 
-use std::mem::take;
+use std::mem::{swap, take};
 use std::ops::ControlFlow;
 
 use super::ranges::after;
 use super::rows::{self, Change, DiskError, END_OF_KEYS, FIRST_KEY, Rows, Stage};
-use crate::state::{ShortBytes, Size};
+use crate::state::{Entry, ShortBytes, Size};
 
 /// How far an import is.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Import {
     /// No checkpoint has begun, so memory has all entries, and the import needs no scan.
     InMemory,
-    Writing,
+    Writing(Gathered),
     Indexing(Indexer),
     /// The checkpoint with the rest of the index has begun.
     Indexed,
@@ -30,18 +31,28 @@ impl Import {
     pub(super) fn resumed(stage: Stage) -> Option<Self> {
         match stage {
             Stage::Whole => None,
-            Stage::Unindexed => Some(Self::Writing),
+            Stage::Unindexed => Some(Self::Writing(Gathered::default())),
             Stage::Indexing => Some(Self::Indexing(Indexer::new())),
         }
     }
 
-    /// Returns the stage that the copy has after the checkpoint, and the entries which that adds to the index.
+    /// The memory of what the next checkpoint takes from the import.
+    #[inline]
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Writing(gathered) => gathered.bytes,
+            Self::InMemory | Self::Indexing(_) | Self::Indexed => 0,
+        }
+    }
+
+    /// Returns the stage that the copy has after a checkpoint, and the import's changes for it.
     pub(super) fn begin_checkpoint(&mut self) -> (Stage, Vec<Change>) {
         match self {
-            Self::InMemory | Self::Writing => {
-                *self = Self::Writing;
+            Self::InMemory => {
+                *self = Self::Writing(Gathered::default());
                 (Stage::Unindexed, Vec::new())
             }
+            Self::Writing(gathered) => (Stage::Unindexed, take(gathered).into_last_of_each_key()),
             Self::Indexing(Indexer { next: Some(_), found, .. }) => (Stage::Indexing, take(found)),
             Self::Indexing(Indexer { next: None, found, .. }) => {
                 let found = take(found);
@@ -50,6 +61,40 @@ impl Import {
             }
             Self::Indexed => (Stage::Whole, Vec::new()),
         }
+    }
+}
+
+/// The writes since the last checkpoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Gathered {
+    /// In the order of the changelog.
+    changes: Vec<Change>,
+    bytes: usize,
+}
+
+impl Gathered {
+    #[inline]
+    pub(super) fn add(&mut self, key: ShortBytes, entry: Option<Entry>) {
+        let change = Change { key, entry, indexed_at: None };
+        self.bytes += change.bytes();
+        self.changes.push(change);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
+    fn into_last_of_each_key(mut self) -> Vec<Change> {
+        // The sort is stable, and `dedup_by` passes the later of two changes first.
+        self.changes.sort_by(|one, other| one.key.cmp(&other.key));
+        self.changes.dedup_by(|later, kept| {
+            let is_same_key = later.key == kept.key;
+            if is_same_key {
+                swap(later, kept);
+            }
+            is_same_key
+        });
+        self.changes
     }
 }
 

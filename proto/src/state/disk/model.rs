@@ -11,7 +11,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::{Cache, Checkpoint, Header, MemoryRows, Source};
+use super::{Cache, Checkpoint, Header, MemoryRows, Source, Stage};
 use crate::state::{Entry, Layers, ShortBytes, View};
 
 const RIGHT: &str = "every read is right, and the disk has a committed state";
@@ -24,7 +24,7 @@ enum Mutation {
     WritesWithoutPreparing,
     FinishesBeforeTheWrite,
     WritesTheNewestCheckpointFirst,
-    RestoresWhileIndexing,
+    ForgetsTheScan,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,8 +108,8 @@ impl World {
 
     fn take(&mut self, step: Step, mutation: Option<Mutation>) {
         match step {
-            Step::Get(_) | Step::First(_) | Step::Write(..) if self.cache.is_importing() => {}
-            Step::Restore(..) if self.cache.is_indexing() && mutation.is_none() => {}
+            Step::Get(_) | Step::First(_) | Step::Write(..) | Step::Seal if self.cache.is_importing() => {}
+            Step::Restore(..) if self.cache.is_indexing() => {}
             Step::EndImport(_) if self.cache.checkpoints_in_flight() > 0 => {}
             Step::EndImport(bytes) => {
                 let (cache, layers, source) = self.parts();
@@ -128,13 +128,14 @@ impl World {
             }
             Step::Restore(number, entry) => {
                 self.take(Step::Abort, mutation);
-                self.prepare_write(&key(number), entry.as_ref());
                 apply(&mut self.committed, &key(number), entry.as_ref());
-                self.layers.restore(&key(number), entry);
+
+                let (cache, layers, source) = self.parts();
+                cache.restore(layers, source, key(number), entry).unwrap();
                 self.take(Step::Abort, mutation);
             }
             Step::Evict(bytes) => self.cache.evict(&mut self.layers, bytes, self.page_bytes),
-            Step::Crash => self.crash(),
+            Step::Crash => self.crash(mutation),
             Step::BeginCheckpoint | Step::WriteCheckpoint | Step::FinishCheckpoint => {
                 self.take_step_of_checkpoint(&step, mutation);
             }
@@ -176,7 +177,7 @@ impl World {
     fn take_step_of_checkpoint(&mut self, step: &Step, mutation: Option<Mutation>) {
         match step {
             Step::BeginCheckpoint if self.unwritten.len() + self.unfinished < 2 => {
-                let checkpoint = self.cache.begin_checkpoint(&self.layers, Header::default());
+                let checkpoint = self.cache.begin_checkpoint(&mut self.layers, Header::default());
                 self.unwritten.push_back((checkpoint, self.committed.clone()));
 
                 if mutation == Some(Mutation::FinishesBeforeTheWrite) {
@@ -201,8 +202,15 @@ impl World {
         }
     }
 
-    fn crash(&mut self) {
-        let header = Header::read(&self.rows).unwrap();
+    fn crash(&mut self, mutation: Option<Mutation>) {
+        let mut header = Header::read(&self.rows).unwrap();
+        if let Some(header) = &mut header
+            && mutation == Some(Mutation::ForgetsTheScan)
+            && header.stage() == Stage::Indexing
+        {
+            header.set_stage(Stage::Unindexed);
+        }
+
         let was_importing = self.cache.is_importing();
         self.layers = Layers::default();
         self.unwritten.clear();
@@ -312,7 +320,7 @@ impl Model for Scenario {
         }
 
         let mut reopened = world.clone();
-        reopened.crash();
+        reopened.crash(None);
         vec![world, reopened]
     }
 
@@ -370,14 +378,10 @@ fn they_do_so_after_more_steps() {
 fn each_broken_rule_gives_a_wrong_read_or_a_wrong_copy() {
     use Mutation::*;
 
-    for mutation in [
-        WritesWithoutPreparing,
-        FinishesBeforeTheWrite,
-        WritesTheNewestCheckpointFirst,
-        RestoresWhileIndexing,
-    ] {
-        let scenario =
-            Scenario { steps: 5, imports: mutation == RestoresWhileIndexing, mutation: Some(mutation) };
+    for mutation in
+        [WritesWithoutPreparing, FinishesBeforeTheWrite, WritesTheNewestCheckpointFirst, ForgetsTheScan]
+    {
+        let scenario = Scenario { steps: 5, imports: mutation == ForgetsTheScan, mutation: Some(mutation) };
         let checker =
             scenario.checker().finish_when(HasDiscoveries::AnyOf([RIGHT].into())).spawn_dfs().join();
         assert!(checker.discovery(RIGHT).is_some(), "{mutation:?}");

@@ -95,7 +95,7 @@ pub struct Header {
     /// The values and timers of the copy.
     #[prost(uint64, tag = "6")]
     pub entries: u64,
-    /// The memory that they would take.
+    /// The memory that they would take. The rows of a copy without garbage take less.
     #[prost(uint64, tag = "7")]
     pub bytes: u64,
     /// The copy lacks no change from before this time, or its first restore began then. In Unix milliseconds.
@@ -246,10 +246,16 @@ impl Checkpoint {
         Self { header, changes, unindexed: Vec::new() }
     }
 
-    /// Makes this a checkpoint of an import, which leaves the copy at `stage`.
-    pub(super) fn of_import(mut self, stage: Stage, unindexed: Vec<Change>) -> Self {
+    /// Makes this a checkpoint of an import, which leaves the copy at `stage`. Only the first of those has
+    /// changes of its own, and then the import has none.
+    pub(super) fn of_import(mut self, stage: Stage, changes: Vec<Change>) -> Self {
         self.header.set_stage(stage);
-        Self { unindexed, ..self }
+
+        match stage {
+            Stage::Unindexed if changes.is_empty() => self,
+            Stage::Unindexed => Self { changes, ..self },
+            Stage::Indexing | Stage::Whole => Self { unindexed: changes, ..self },
+        }
     }
 
     /// An estimate of its memory.
@@ -257,9 +263,9 @@ impl Checkpoint {
         self.changes.iter().chain(&self.unindexed).map(Change::bytes).sum()
     }
 
-    /// The memory that the whole state would take. The rows of a copy without garbage take less.
-    pub fn state_bytes(&self) -> u64 {
-        self.header.bytes
+    /// The header that the copy has afterwards.
+    pub fn header(&self) -> &Header {
+        &self.header
     }
 
     /// Passes each changed row to `write`, in the order of the keys.

@@ -142,7 +142,7 @@ impl Folders {
 
         // Otherwise a disk that has room for checkpoints, but not for a compaction, would gain files for
         // ever.
-        tree.compact(header.bytes)?;
+        tree.compact(&header)?;
         Ok(Some((tree, Some(header))))
     }
 

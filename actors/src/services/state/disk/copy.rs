@@ -52,7 +52,7 @@ impl Shared {
 
     /// Writes a checkpoint. Its compaction goes to the end of the queue, after the checkpoints of others.
     fn write(self: Arc<Self>, checkpoint: Checkpoint, jobs: &Jobs) {
-        let state_bytes = checkpoint.state_bytes();
+        let header = checkpoint.header().clone();
         let is_written = self.unless_failed(|tree| tree.write(&checkpoint)).is_ok();
         drop(checkpoint);
 
@@ -61,7 +61,7 @@ impl Shared {
 
         jobs.add(move || {
             // The partition finds the failure itself.
-            let _ = self.unless_failed(|tree| tree.compact(state_bytes));
+            let _ = self.unless_failed(|tree| tree.compact(&header));
             self.report();
         });
     }
@@ -280,7 +280,7 @@ impl DiskCopy {
     }
 
     /// Hands the committed entries to the disk's thread. `header` must describe the base of the layers.
-    pub(crate) fn begin_checkpoint(&mut self, layers: &Layers, header: Header) {
+    pub(crate) fn begin_checkpoint(&mut self, layers: &mut Layers, header: Header) {
         let position = Some(header.position);
         let header = Header { cluster_id: self.cluster_id.clone(), ..header };
         let checkpoint = self.cache.begin_checkpoint(layers, header);

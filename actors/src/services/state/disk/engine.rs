@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use kafka_troupe_proto::state::ShortBytes;
-use kafka_troupe_proto::state::disk::{Checkpoint, DiskError, RowVisitor, Rows};
+use kafka_troupe_proto::state::disk::{Checkpoint, DiskError, Header, RowVisitor, Rows, Stage};
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::{BlockSizePolicy, PartitioningPolicy, RestartIntervalPolicy};
 use lsm_tree::file::TABLES_FOLDER;
@@ -192,6 +192,14 @@ impl LsmTree {
             || self.tree.l0_run_count() >= MOST_UNMERGED
     }
 
+    /// An import reads no key, so it compacts only to limit the size and the number of its files.
+    fn is_worth_merging_unread(&self) -> bool {
+        let merged_bytes = self.merged_bytes.load(Relaxed);
+
+        self.tree.disk_space() >= merged_bytes + merged_bytes.max(FIRST_LEVEL_BYTES)
+            || self.tree.l0_run_count() >= MOST_UNMERGED
+    }
+
     /// Compacts until no level is too large. Each call of the engine makes at most one step.
     fn merge_levels(&self) -> lsm_tree::Result<()> {
         let strategy = Arc::new(Leveled::default().with_table_target_size(TABLE_BYTES));
@@ -262,9 +270,13 @@ impl Tree for LsmTree {
         })
     }
 
-    fn compact(&self, state_bytes: u64) -> Result<(), DiskError> {
+    fn compact(&self, header: &Header) -> Result<(), DiskError> {
+        if header.stage() != Stage::Whole && !self.is_worth_merging_unread() {
+            return Ok(());
+        }
+
         self.write_files(|| {
-            if self.is_mostly_garbage(state_bytes) {
+            if self.is_mostly_garbage(header.bytes) {
                 self.tree.major_compact(TABLE_BYTES, LATEST).map_err(engine_error)?;
             } else if self.is_worth_merging() {
                 self.merge_levels().map_err(engine_error)?;

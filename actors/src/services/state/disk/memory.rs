@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use kafka_troupe_proto::state::ShortBytes;
-use kafka_troupe_proto::state::disk::{Checkpoint, DiskError, MemoryRows, RowVisitor, Rows};
+use kafka_troupe_proto::state::disk::{Checkpoint, DiskError, Header, MemoryRows, RowVisitor, Rows};
 
 use super::port::{Disk, Listed, Tree};
 use crate::base::clock;
@@ -176,7 +176,7 @@ impl Tree for MemoryTree {
         Arc::make_mut(&mut folder.rows).write(checkpoint)
     }
 
-    fn compact(&self, _: u64) -> Result<(), DiskError> {
+    fn compact(&self, _: &Header) -> Result<(), DiskError> {
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use kafka_troupe_proto::state::disk::{Checkpoint, DiskError, Rows};
+use kafka_troupe_proto::state::disk::{Checkpoint, DiskError, Header, Rows};
 
 /// Folders, each of which holds one [`Tree`] and has a lock.
 pub(crate) trait Disk: Send + Sync {
@@ -36,8 +36,8 @@ pub(crate) trait Tree: Rows + Send + Sync {
     /// Applies all rows of a checkpoint, or none.
     fn write(&self, checkpoint: &Checkpoint) -> Result<(), DiskError>;
 
-    /// Merges files, and frees those of deleted rows. `state_bytes` is [`Checkpoint::state_bytes`].
-    fn compact(&self, state_bytes: u64) -> Result<(), DiskError>;
+    /// Merges files, and frees those of deleted rows. `header` is that of a recent checkpoint.
+    fn compact(&self, header: &Header) -> Result<(), DiskError>;
 
     /// The size of the files.
     fn bytes(&self) -> u64;

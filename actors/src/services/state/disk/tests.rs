@@ -79,10 +79,10 @@ impl Twins {
     }
 
     fn checkpoint(&mut self) {
-        let checkpoint = self.cache.begin_checkpoint(&self.layers, Header::default());
+        let checkpoint = self.cache.begin_checkpoint(&mut self.layers, Header::default());
         self.map.write(&checkpoint).unwrap();
         self.tree().write(&checkpoint).unwrap();
-        self.tree().compact(checkpoint.state_bytes()).unwrap();
+        self.tree().compact(checkpoint.header()).unwrap();
 
         self.cache.finish_checkpoint();
         self.cache.evict(&mut self.layers, usize::MAX, 1_000);
@@ -146,7 +146,7 @@ fn a_checkpoint_of_several_tables_hides_the_older_rows() {
     let mut twins = Twins::new();
     let write_uncompacted = |twins: &mut Twins, key: &[u8], value: &[u8]| {
         twins.write(key, Some(Entry::new(value, None)));
-        let checkpoint = twins.cache.begin_checkpoint(&twins.layers, Header::default());
+        let checkpoint = twins.cache.begin_checkpoint(&mut twins.layers, Header::default());
         twins.tree().write(&checkpoint).unwrap();
     };
 
@@ -284,7 +284,7 @@ fn tables_with_swapped_names_are_refused() {
     let mut twins = Twins::new();
     for round in 0..2 {
         twins.write(b"changed", Some(Entry::new(&[round], None)));
-        let checkpoint = twins.cache.begin_checkpoint(&twins.layers, Header::default());
+        let checkpoint = twins.cache.begin_checkpoint(&mut twins.layers, Header::default());
         twins.tree().write(&checkpoint).unwrap();
     }
     twins.tree = None;
@@ -324,7 +324,7 @@ fn a_write_that_fills_the_disk_leaves_no_file() {
         std::os::unix::fs::symlink("/dev/full", version).unwrap();
     }
     twins.write(b"refused", Some(Entry::new(b"2", None)));
-    let checkpoint = twins.cache.begin_checkpoint(&twins.layers, Header::default());
+    let checkpoint = twins.cache.begin_checkpoint(&mut twins.layers, Header::default());
     assert!(matches!(twins.tree().write(&checkpoint), Err(DiskError::Unwritable(_))));
     assert_eq!(files_in(&tables), before);
 
@@ -337,7 +337,7 @@ fn a_deleted_folder_fails_the_next_checkpoint_and_is_not_created_again() {
     let mut twins = Twins::new();
     fs::remove_dir_all(twins.folder()).unwrap();
 
-    let checkpoint = twins.cache.begin_checkpoint(&twins.layers, Header::default());
+    let checkpoint = twins.cache.begin_checkpoint(&mut twins.layers, Header::default());
     assert!(matches!(twins.tree().write(&checkpoint), Err(DiskError::Damaged(_))));
     assert!(!twins.folder().exists());
 }
@@ -382,7 +382,7 @@ async fn a_locked_copy_is_neither_opened_nor_deleted_and_other_files_are_never_t
     let copies = copies_in(&folder);
 
     let first = copies.open(0, Reuse::Newest).await.unwrap();
-    first.tree.write(&Cache::default().begin_checkpoint(&Layers::default(), Header::default())).unwrap();
+    first.tree.write(&Cache::default().begin_checkpoint(&mut Layers::default(), Header::default())).unwrap();
     let second = copies.open(0, Reuse::Newest).await.unwrap();
     assert!(second.header.is_none());
 
