@@ -34,7 +34,7 @@ pub(super) fn report_size(report: &mut StateReport, store: &Store) {
     report.entries = store.entries();
     report.bytes = store.bytes();
 
-    // Between two copies, the partition still has a disk. A copy that has filled that is closed, but kept.
+    // Between two copies, the partition still has a disk. A full disk closes its copy, whose files stay.
     if let Some(disk) = &mut report.disk {
         let bytes = if store.reuse == Reuse::Newest { disk.bytes } else { 0 };
         *disk =

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! A copy on disk is opened first. From then on it is like a store that was parked, and passes the same
-//! checks.
+//! checks. The first restore into a copy is an *import*: it writes without reading the disk, and ends with a
+//! scan that counts and indexes the entries.
 
 use std::future::poll_fn;
 use std::sync::Arc;
